@@ -324,7 +324,7 @@ let package = Package(
                 "HoldfastHolding", "HoldfastIdentityManifold",
                 "HoldfastLeaderFlagManifold", "HoldfastLeaseManagerManifold", "HoldfastLeases", "HoldfastLogStore",
                 "HoldfastLeaseTransportManifold",
-                "HoldfastMetricsManifold", "HoldfastOperationHubManifold", "HoldfastOverviewManifold",
+                "HoldfastMetricsManifold", "HoldfastOperationHubManifold", "HoldfastClusterReportsManifold",
                 "HoldfastPeerLink", "HoldfastPeerLinksManifold",
                 "HoldfastPrometheus", "HoldfastRaftForwarderManifold", "HoldfastRaftManifold", "HoldfastJSON",
                 "HoldfastRPC", "HoldfastRPCServer", "EngineAgent",
@@ -358,7 +358,7 @@ let package = Package(
         manifold("Metrics", ["HoldfastAPIMessages", "HoldfastFlowControl", "HoldfastLeases", "HoldfastPrometheus"]),
         manifold("HealthMonitor", ["HoldfastClusterIdentity", "HoldfastLeases"]),
         manifold(
-            "Overview",
+            "ClusterReports",
             [
                 "HoldfastAPIMessages", "HoldfastClusterIdentity", "HoldfastLeases", "HoldfastPeerLink", "HoldfastJSON",
                 "HoldfastRPC",

@@ -109,6 +109,10 @@ tests:
     input_series:
       - {series: 'holdfast_clock_lag_seconds{job="holdfast-bad"}', values: '6x60'}
       - {series: 'holdfast_clock_lag_seconds{job="holdfast-good"}', values: '5x60'}
+      - {series: 'holdfast_clock_lag_seconds{job="holdfast-leaderless"}', values: '6x60'}
+      - {series: 'holdfast_raft_has_leader{job="holdfast-bad"}', values: '1x60'}
+      - {series: 'holdfast_raft_has_leader{job="holdfast-good"}', values: '1x60'}
+      - {series: 'holdfast_raft_has_leader{job="holdfast-leaderless"}', values: '0x60'}
     promql_expr_test:
       - expr: count by (job) (ALERTS{alertname="HoldfastClockLag",alertstate="firing"})
         eval_time: 30m

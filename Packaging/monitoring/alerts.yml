@@ -60,7 +60,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Clients often do not learn the outcome of their operations."}
       - alert: HoldfastClockLag
-        expr: holdfast_clock_lag_seconds > 5
+        expr: holdfast_clock_lag_seconds > 5 and holdfast_raft_has_leader == 1
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "Global time is late, so leases expire late."}

@@ -149,10 +149,10 @@ struct APIRouter: Sendable {
             return HTTPResponse(.serviceUnavailable, "catching up")
         }
         guard status.role != .standby else { return HTTPResponse(.serviceUnavailable, "not a voter yet") }
-        guard let overview = self.services.overview?.current else {
-            return HTTPResponse(.serviceUnavailable, "the worker overview does not run")
+        guard let clusterReports = self.services.clusterReports?.current else {
+            return HTTPResponse(.serviceUnavailable, "the worker cluster-reports does not run")
         }
-        return overview.linkProblem.map { HTTPResponse(.serviceUnavailable, $0) } ?? HTTPResponse(.ok, "ready")
+        return clusterReports.linkProblem.map { HTTPResponse(.serviceUnavailable, $0) } ?? HTTPResponse(.ok, "ready")
     }
 }
 

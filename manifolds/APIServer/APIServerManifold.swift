@@ -58,9 +58,9 @@ extension Manifold {
             .raft.deferred,
             .operations.deferred,
             .metrics.deferred,
-            .overview.deferred,
+            .clusterReports.deferred,
             .health.deferred
-        ) { identity, leases, raft, operations, metrics, overview, monitor in
+        ) { identity, leases, raft, operations, metrics, clusterReports, monitor in
             let identity = try CurrentIdentity(from: identity)
             return try await APIServerWorker(
                 options,
@@ -80,7 +80,7 @@ extension Manifold {
                     ),
                     audit: AuditLog(logger: .current),
                     hasPublicMetrics: options.hasPublicMetrics,
-                    overview: overview,
+                    clusterReports: clusterReports,
                     monitor: monitor
                 ),
                 logger: .current

@@ -251,8 +251,8 @@ struct ListeningAPIServer: APIServer {
     var statistics: APIStatistics {
         var statistics = self.services.meter.statistics
         statistics.auditEvents = self.services.audit.totals
-        statistics.links = self.services.overview?.current?.linkStatuses ?? []
-        statistics.brokenLinks = self.services.overview?.current?.brokenLinks ?? []
+        statistics.links = self.services.clusterReports?.current?.linkStatuses ?? []
+        statistics.brokenLinks = self.services.clusterReports?.current?.brokenLinks ?? []
         statistics.monitoredLeases = self.monitor.statuses(self.services, now: Date())
         return statistics
     }

@@ -25,7 +25,7 @@ final class APIServices: Sendable {
     let audit: AuditLog
     /// Whether clients can read the metrics without a log-in.
     let hasPublicMetrics: Bool
-    let overview: Deferred<any ClusterOverview>?
+    let clusterReports: Deferred<any ClusterReports>?
     private let monitor: Deferred<Watched<Health>>?
     let gate = ServiceGate()
     let meter = APIMeter(.all)
@@ -42,7 +42,7 @@ final class APIServices: Sendable {
         accounts: AccountDirectory,
         audit: AuditLog,
         hasPublicMetrics: Bool = false,
-        overview: Deferred<any ClusterOverview>? = nil,
+        clusterReports: Deferred<any ClusterReports>? = nil,
         monitor: Deferred<Watched<Health>>? = nil
     ) {
         self.currentIdentity = currentIdentity
@@ -56,7 +56,7 @@ final class APIServices: Sendable {
         self.accounts = accounts
         self.audit = audit
         self.hasPublicMetrics = hasPublicMetrics
-        self.overview = overview
+        self.clusterReports = clusterReports
         self.monitor = monitor
     }
 

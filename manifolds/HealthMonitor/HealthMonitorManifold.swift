@@ -22,15 +22,15 @@ extension Manifold {
             needs: .identity.deferred,
             .leaseManager.deferred,
             .raft.deferred,
-            .overview.deferred
-        ) { identity, leases, raft, overview in
+            .clusterReports.deferred
+        ) { identity, leases, raft, clusterReports in
             HealthMonitorWorker(
                 engine: engine(),
                 path: path,
                 identity: identity,
                 leases: leases,
                 raft: raft,
-                overview: overview,
+                clusterReports: clusterReports,
                 droppedLogLines: droppedLogLines,
                 rejectedPlugins: rejectedPlugins
             )
@@ -48,7 +48,7 @@ struct HealthMonitorWorker: Worker {
     let identity: Deferred<ControllerIdentity>
     let leases: Deferred<any LeaseService>
     let raft: Deferred<any RaftService>
-    let overview: Deferred<any ClusterOverview>
+    let clusterReports: Deferred<any ClusterReports>
     let droppedLogLines: @Sendable () -> Int
     let rejectedPlugins: @Sendable () -> [String]
 
@@ -89,7 +89,7 @@ struct HealthMonitorWorker: Worker {
                 down.append(outage)
             }
         }
-        if let leader = self.overview.current?.leaderWithoutForwarder, leader != status?.id {
+        if let leader = self.clusterReports.current?.leaderWithoutForwarder, leader != status?.id {
             down.append(
                 WorkerOutage(.forwarder, ofLeader: leader, problem: "the leader's worker raft-forwarder is down")
             )
@@ -99,7 +99,7 @@ struct HealthMonitorWorker: Worker {
 
     /// Tries to transfer the leadership. If that fails, Raft refuses further attempts for a few seconds, and serves in the meantime.
     private func handOver() async {
-        let followers = self.overview.current?.possibleLeaders
+        let followers = self.clusterReports.current?.possibleLeaders
         // If all followers have the same problem, the leadership would only go round. Without their reports, Raft chooses one.
         guard followers != [] else { return }
         try? await self.raft.current?.administration?.transferLeadership(to: followers?.randomElement())

@@ -37,7 +37,9 @@ public struct ControllerStatus: Sendable, Hashable {
     var reports: [ControllerStatus] = []
     /// Whether the status has come through a shared address, such as that of a load balancer.
     package var isBehindBalancer = false
-    /// Whether the controller has applied the leader's log and can serve.
+    /// Whether the controller can grant claims.
+    var canServe = false
+    /// Whether the controller has applied the leader's log, and its own workers run.
     var isCaughtUp = false
     /// False for some time after the controller has crashed or stalled.
     var isStable = true
@@ -46,7 +48,7 @@ public struct ControllerStatus: Sendable, Hashable {
     /// The members that do not vote.
     var standbys: [UInt64] = []
     /// The alarms of the whole cluster, as this controller sees them. `nil` if it has not reported them.
-    package var alarms: [AlarmSummary]?
+    var alarms: [AlarmSummary]?
 
     /// Creates the status of a controller that has not answered yet.
     public init(address: String) { self.address = address }
@@ -79,6 +81,7 @@ public struct ControllerStatus: Sendable, Hashable {
         self.version = status.version
         self.problem = status.problem
         self.hasChangedMembers = status.lastID != nil
+        self.canServe = status.canServe ?? status.isCaughtUp
         self.isCaughtUp = status.isCaughtUp
         self.isStable = status.isStable
         self.standbys = status.standbys ?? []
@@ -96,6 +99,7 @@ public struct ControllerStatus: Sendable, Hashable {
         self.term = report.term
         self.version = report.version
         self.problem = report.problem
+        self.canServe = report.isCaughtUp == true && report.problem == nil
         self.isCaughtUp = report.isCaughtUp == true
         self.isStable = report.isStable != false
         self.missingLinks = report.links.map(Self.missing)
@@ -128,6 +132,8 @@ extension LeaseClient {
 
     private func memberStatuses() async -> [ControllerStatus] {
         var statuses = await self.statuses(of: self.configuration.controllers)
+        // The members of one cluster must not hide the controllers of another one.
+        guard statuses.clusterConflict == nil else { return statuses }
         if let first = statuses.first(where: { $0.isBehindBalancer && !$0.reports.isEmpty }) {
             return first.wholeCluster
         }

@@ -3,6 +3,7 @@ package import EngineAgent
 import Glibc
 import HoldfastAPIServerManifold
 import HoldfastClusterIdentity
+import HoldfastClusterReportsManifold
 import HoldfastDataDirectoryManifold
 import HoldfastGlobalClockUpdaterManifold
 import HoldfastHealthMonitorManifold
@@ -13,7 +14,6 @@ import HoldfastLeaseTransportManifold
 import HoldfastLeases
 import HoldfastMetricsManifold
 import HoldfastOperationHubManifold
-import HoldfastOverviewManifold
 import HoldfastPeerLinksManifold
 import HoldfastPrometheus
 import HoldfastRaftForwarderManifold
@@ -69,7 +69,7 @@ extension ControllerAgent {
         }
         if configuration.requiresPlugins { try self.control.plugins?.requireAll() }
         self.control.faultInjection = configuration.faultInjection
-        self.control.observers = ["health-monitor", "metrics", "overview"]
+        self.control.observers = ["health-monitor", "metrics"]
         setControl.set(self.control)
     }
 
@@ -134,7 +134,7 @@ extension ControllerAgent {
                 droppedLogLines: droppedLogLines,
                 rejectedPlugins: { control.current.plugins?.rejections ?? [] }
             )
-            Manifold.overview { await control.current.engine.report() }
+            Manifold.clusterReports { await control.current.engine.report() }
             if configuration.pluginDirectory != nil { Manifold.pluginServices(metrics: metrics.factory) }
         }
     }

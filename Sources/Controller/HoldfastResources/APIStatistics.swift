@@ -66,7 +66,7 @@ package struct APIStatistics: Sendable, Hashable {
     package var auditEvents: [String: UInt64] = [:]
     /// The links to the other controllers at present.
     package var links: [LinkStatus] = []
-    /// See `ClusterOverview.brokenLinks`.
+    /// See `ClusterReports.brokenLinks`.
     package var brokenLinks: [LinkStatus] = []
     /// The state of the leases with their own metrics at present.
     package var monitoredLeases: [MonitoredLease.Status] = []

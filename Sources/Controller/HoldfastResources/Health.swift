@@ -21,7 +21,7 @@ package struct Health: Sendable {
 }
 
 /// The state of all controllers, their alarms and their history. Thread-safe.
-package protocol ClusterOverview: Sendable {
+package protocol ClusterReports: Sendable {
     /// Waits for a newer state than the one with this cursor, which takes at most about a second, and returns it as JSON. Returns `nil`
     /// if the worker is not running.
     ///

@@ -52,6 +52,6 @@ extension Input where Self == Resource<Watched<Health>> {
     package static var health: Self { .init("health-monitor") }
 }
 
-extension Input where Self == Resource<any ClusterOverview> {
-    package static var overview: Self { .init("overview") }
+extension Input where Self == Resource<any ClusterReports> {
+    package static var clusterReports: Self { .init("cluster-reports") }
 }

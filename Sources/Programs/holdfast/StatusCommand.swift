@@ -10,7 +10,7 @@ struct StatusCommand: ClusterCommand {
         commandName: "status",
         abstract: "Show the state of each controller, and the alarms.",
         discussion:
-            "BEHIND counts the committed entries that a controller has not applied. Exit status: 0 if there is a leader, 1 otherwise."
+            "BEHIND counts the committed entries that a controller has not applied. Exit status: 1 if the cluster cannot grant leases or its addresses lead to different clusters, and 0 otherwise."
     )
 
     @OptionGroup var output: OutputOptions
@@ -41,23 +41,25 @@ struct StatusCommand: ClusterCommand {
                 text(behind(status)), status.version ?? "-", reachable,
             ]
         }
-        let alarms = statuses.leader?.alarms ?? statuses.compactMap(\.alarms).first ?? []
+        let alarms = statuses.alarms ?? []
         let table = Terminal.table(["ID", "ADDRESS", "ROLE", "TERM", "COMMIT", "BEHIND", "VERSION", "REACHABLE"], rows)
         try self.output.print(
             ["controllers": .array(controllers), "alarms": JSONValue(encoding: alarms)],
             text: ([table] + alarms.map(Self.text)).joined(separator: "\n\n")
         )
+        if statuses.alarms == nil, statuses.contains(where: \.isReachable) {
+            Terminal.printError(
+                "the alarms are missing: they need the worker cluster-reports, and an account with at least the role user"
+            )
+        }
         let ids = statuses.filter(\.isReachable).compactMap(\.id)
-        if Set(ids).count < ids.count {
+        if Set(ids).count < ids.count, statuses.clusterConflict == nil {
             Terminal.printError(
                 "one controller answers at several addresses: check the controllers in HOLDFAST_CONFIG, and whether a socket unit "
                     + "listens on all interfaces"
             )
         }
-        // A leader without a majority gives up its role within a second. Members that have not joined yet do not count.
-        guard roles.contains("leader") else {
-            throw CommandError("no leader answers: start a majority of the controllers, and check the network")
-        }
+        if let failure = statuses.failure { throw CommandError(failure) }
         return ExitStatus.success
     }
 

@@ -15,7 +15,9 @@ package struct ClusterStatus: Codable, Sendable, Hashable {
     package var appliedIndex: UInt64
     package var leader: MemberAddress?
     package var problem: String?
-    /// Whether the controller has applied the leader's log and can serve.
+    /// Whether the controller can grant claims; see `ControllerHealth`. Release 0.8 does not send this.
+    package var canServe: Bool?
+    /// Whether the controller has applied the leader's log, and its own workers run.
     package var isCaughtUp: Bool
     /// False for some time after the controller has crashed or stalled.
     package var isStable: Bool
@@ -41,6 +43,7 @@ package struct ClusterStatus: Codable, Sendable, Hashable {
         appliedIndex: UInt64,
         leader: MemberAddress? = nil,
         problem: String? = nil,
+        canServe: Bool,
         isCaughtUp: Bool,
         isStable: Bool,
         controllers: [MemberAddress],
@@ -60,6 +63,7 @@ package struct ClusterStatus: Codable, Sendable, Hashable {
         self.appliedIndex = appliedIndex
         self.leader = leader
         self.problem = problem
+        self.canServe = canServe
         self.isCaughtUp = isCaughtUp
         self.isStable = isStable
         self.controllers = controllers
@@ -72,6 +76,7 @@ package struct ClusterStatus: Codable, Sendable, Hashable {
 
     private enum CodingKeys: String, CodingKey {
         case id, address, version, role, term, leader, problem, controllers, standbys, links, reports, alarms
+        case canServe = "can-serve"
         case clusterID = "cluster-id"
         case commitIndex = "commit-index"
         case appliedIndex = "applied-index"

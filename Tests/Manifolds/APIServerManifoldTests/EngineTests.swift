@@ -162,7 +162,7 @@ import Testing
         #expect(
             kinds == [
                 "identity": "required", "lease-manager": "deferred", "raft": "deferred", "metrics": "deferred",
-                "overview": "deferred", "health-monitor": "deferred",
+                "cluster-reports": "deferred", "health-monitor": "deferred",
                 "operation-hub": "deferred",
             ]
         )

@@ -24,8 +24,14 @@ import Testing
         }
         try await cluster.leader()
         #expect(try await cluster.get("/health", of: 1).status == .serviceUnavailable)
+        let status = try await cluster.holdfast("status")
+        #expect(status.status == 1 && status.errors.contains("cannot grant leases"))
         _ = try await control.engine("Resume", "lease-manager")
         try await eventually { try await cluster.get("/health", of: 1).status == .ok }
+        for observer in ["metrics", "health-monitor"] { _ = try await control.engine("Park", observer) }
+        try await eventually { try await cluster.get("/ready", of: 1).status == .ok }
+        _ = try await control.engine("Park", "cluster-reports")
+        try await eventually { try await cluster.holdfast("status").errors.contains("the alarms are missing") }
     }
 
     @Test("a leader hands over to a follower that can lead", arguments: ["raft-forwarder", "global-clock-updater"])

@@ -166,11 +166,11 @@ import Testing
             await 'holdfast engine plugins | grep "needs a restart"'
             [ $(show NRestarts) = 0 ]
 
-            for worker in audit overview; do holdfast engine park $worker; done
+            for worker in audit cluster-reports; do holdfast engine park $worker; done
             systemctl restart holdfastd@1
             logged 'audit does not start until it is resumed'
             why audit 'parked on request since'
-            why overview 'overview: ready'
+            why cluster-reports 'cluster-reports: ready'
             holdfast engine resume audit --controller 1
             systemctl restart holdfastd@1
             why audit ': ready'

@@ -75,9 +75,9 @@ import Testing
         try await Shell.with { shell in
             try await shell.expect(
                 """
-                await 'holdfast engine graph >graph && ! grep -E "metrics|overview|health-monitor" graph'
+                await 'holdfast engine graph >graph && ! grep -E "metrics|health-monitor" graph'
                 grep operation-hub graph
-                holdfast engine graph --all | grep overview
+                holdfast engine graph --all | grep metrics
                 holdfast engine graph --focus metrics | grep metrics
                 holdfast engine park metrics
                 holdfast engine graph | grep metrics

@@ -42,12 +42,12 @@ extension Facade {
                 let cursor = try Fields(call.parameters, knowing: ["after"])
                     .whole("after", in: 0...LeaseCallLimits.largestInteger, unit: "milliseconds")
                 try await call.waitForScanBudget(call.client.quota.scans)
-                let json = await call.services.overview?.current?.next(
+                let json = await call.services.clusterReports?.current?.next(
                     after: cursor,
                     showsErrors: call.client.operatesCluster
                 ) { call.client.models.find($0) != nil }
                 guard let json else {
-                    throw .tryAgain("the worker overview does not run", retryAfter: nil)
+                    throw .tryAgain("the worker cluster-reports does not run", retryAfter: nil)
                 }
                 _ = call.client.quota.scans?.charge(json.count)
                 return .text(ByteBuffer(bytes: json))
@@ -60,8 +60,8 @@ extension APIServices {
     fileprivate func clusterStatus(for client: APIClient) -> ClusterStatus {
         let health = self.health
         // The accounts of Juju's units cannot see the dashboard either.
-        let overview = client.role.includes(.user) ? self.overview?.current : nil
-        let alarms = overview?.alarms(showsErrors: client.operatesCluster) { client.models.find($0) != nil }
+        let clusterReports = client.role.includes(.user) ? self.clusterReports?.current : nil
+        let alarms = clusterReports?.alarms(showsErrors: client.operatesCluster) { client.models.find($0) != nil }
         let status = self.raft.current?.status
         let identity = self.identity
         return ClusterStatus(
@@ -75,6 +75,7 @@ extension APIServices {
             appliedIndex: status?.appliedIndex ?? 0,
             leader: status?.leader.map { MemberAddress(id: $0.id, address: $0.address) },
             problem: health.problem,
+            canServe: health.canServe,
             isCaughtUp: status?.isCaughtUp == true && health.outages.isEmpty,
             isStable: status?.isStable == true,
             controllers: identity.controllers.map {
@@ -82,8 +83,8 @@ extension APIServices {
             },
             standbys: status?.standbys,
             lastID: identity.members.current.lastID,
-            links: self.overview?.current?.linkStatuses,
-            reports: self.overview?.current?.reports,
+            links: self.clusterReports?.current?.linkStatuses,
+            reports: self.clusterReports?.current?.reports,
             alarms: alarms
         )
     }

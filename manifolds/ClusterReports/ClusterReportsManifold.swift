@@ -10,12 +10,13 @@ import HoldfastUtilities
 import Logging
 
 extension Manifold {
-    /// Exchanges reports with the other controllers every second, and provides the state of the whole cluster for the dashboard.
+    /// Exchanges reports with the other controllers every second, and provides the state of the whole cluster. The alarms,
+    /// the readiness and the choice of a new leader depend on it.
     ///
     /// - Parameter workers: returns the state of this controller's workers.
-    package static func overview(workers: @escaping @Sendable () async -> EngineReport) -> Manifold {
+    package static func clusterReports(workers: @escaping @Sendable () async -> EngineReport) -> Manifold {
         Manifold(
-            .overview,
+            .clusterReports,
             needs: .identity,
             .peerLinks.deferred,
             .raft.deferred,
@@ -23,7 +24,7 @@ extension Manifold {
             .apiServer.deferred,
             .health.deferred
         ) { identity, links, raft, leases, api, health in
-            OverviewWorker(identity: identity, links: links, workers: workers) {
+            ClusterReportsWorker(identity: identity, links: links, workers: workers) {
                 var report = ControllerReport(version: programVersion, date: Date().timeIntervalSince1970)
                 if let raft = raft.current { report.add(raft.statistics) }
                 report.add(ControllerHealth(raft: raft.current, monitor: health.current))
@@ -41,7 +42,7 @@ extension Manifold {
     }
 }
 
-struct OverviewWorker: Worker, ClusterOverview {
+struct ClusterReportsWorker: Worker, ClusterReports {
     /// The JSON message between controllers. Later versions may add only optional fields.
     private struct Message: Codable {
         var report: ControllerReport

@@ -140,7 +140,7 @@ struct ClusterView: Sendable {
         }
     }
 
-    /// See `ClusterOverview.linkProblem`.
+    /// See `ClusterReports.linkProblem`.
     var linkProblem: String? {
         let hasReports = self.controllers.contains { $0.id != self.id && $0.report?.links != nil }
         // The only voter of a cluster leads it without reports from others.

@@ -30,7 +30,7 @@ extension ClusterView {
     /// A wall clock counts as wrong if it differs from the median of all controllers by more than this, in seconds.
     private static let clockTolerance = 10.0
 
-    /// Returns the alarms that an account may see; see `ClusterOverview.next`.
+    /// Returns the alarms that an account may see; see `ClusterReports.next`.
     func visibleAlarms(showsErrors: Bool, showsModel: (String) -> Bool) -> [Alarm] {
         self.alarms.filter { $0.lease.map { showsModel($0.model) } ?? true }.map { alarm in
             var alarm = alarm
@@ -147,7 +147,7 @@ extension ClusterView {
                     : "Controller \(controller.id) cannot be reached\(self.linkAddress(of: controller.id)).",
                 detail: controller.linkFailure,
                 remedy: isConnected
-                    ? "Check that it has the same version as this controller, and that its worker overview runs."
+                    ? "Check that it has the same version as this controller, and that its worker cluster-reports runs."
                     : "On its host, run 'systemctl status holdfastd@*', or check its container. If it runs, check the network and the clock of the host.",
                 since: controller.lastHeard
             )
@@ -294,7 +294,8 @@ extension Alarm {
                     "Resume it on that controller's page, or run 'holdfast engine resume \(problem.worker) --controller \(id)'."
                 )
             case .ready:
-                ("runs again after several failures", "This alarm ends when it has worked for a minute or two.")
+                // The report can be seconds old, so do not claim that the worker still runs.
+                ("has failed several times", "This alarm ends when it has worked for a minute or two.")
             default: ("fails", "Remove the cause of its error. It restarts by itself.")
             }
         self.init(

@@ -7,9 +7,9 @@ import HoldfastResources
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastOverviewManifold
+@testable import HoldfastClusterReportsManifold
 
-@Suite struct OverviewTests {
+@Suite struct ClusterReportsTests {
     /// The view of controller 1 on a cluster that controller 1 leads.
     private struct Cluster {
         var view = ClusterView(id: 1, now: .seconds(100))

@@ -1,0 +1,46 @@
+package import HoldfastAPIMessages
+
+// What the statuses of all controllers together say about the cluster.
+
+extension [ControllerStatus] {
+    /// Why clients cannot rely on this cluster at the moment, and the remedy. Nil if it grants leases.
+    package var failure: String? {
+        if let conflict = self.clusterConflict { return conflict }
+        // A leader without a majority gives up its role within a second.
+        guard let leader = self.leader else {
+            return "no leader answers: start a majority of the controllers, and check the network"
+        }
+        guard !self.contains(where: { $0.canServe && $0.role != "standby" }) else { return nil }
+        let cause = leader.problem ?? "it is not ready"
+        return "the cluster cannot grant leases: repair the leader \(leader.address), because \(cause)"
+    }
+
+    /// Lists the addresses of each cluster if they belong to more than one. Nil otherwise.
+    package var clusterConflict: String? {
+        let clusters = Dictionary(grouping: self.filter { $0.clusterID != nil }, by: \.clusterID)
+        guard clusters.count > 1 else { return nil }
+        let groups = clusters.values.map { $0.map(\.address).joined(separator: " and ") }.sorted()
+        return "the addresses lead to \(clusters.count) different clusters (\(groups.joined(separator: "; "))), "
+            + "so a lease can have several holders: stop all clusters but one, and empty their data directories"
+    }
+
+    /// The alarms of the cluster, or nil if no controller has reported them.
+    ///
+    /// Alarms come from reports that can be seconds old. This leaves out those that the newer statuses contradict.
+    package var alarms: [AlarmSummary]? {
+        (self.leader?.alarms ?? self.compactMap(\.alarms).first)?.filter { !self.contradict($0) }
+    }
+
+    private func contradict(_ alarm: AlarmSummary) -> Bool {
+        if alarm.alert == "HoldfastNoLeader" { return self.leader != nil }
+        guard let status = self.first(where: { $0.id != nil && $0.id == alarm.controller }) else { return false }
+        let isHealthy = status.isReachable && status.problem == nil
+        switch alarm.alert {
+        case "HoldfastControllerDown": return isHealthy && status.alarms != nil
+        case "HoldfastControllerIsolated": return isHealthy || !status.isReachable
+        case "HoldfastWorkerDown", "HoldfastDiskSlow", "HoldfastDiskStalled": return isHealthy
+        case "HoldfastClockLag": return self.leader == nil
+        default: return false
+        }
+    }
+}

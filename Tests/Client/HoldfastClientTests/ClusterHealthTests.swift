@@ -1,0 +1,41 @@
+import HoldfastAPIMessages
+import Testing
+
+@testable import HoldfastClient
+
+@Suite struct ClusterHealthTests {
+    private let healthy = (1...3).map { (id: UInt64) in
+        var status = ControllerStatus(address: "host\(id).example:1")
+        (status.id, status.clusterID, status.role) = (id, "a", id == 1 ? "leader" : "follower")
+        (status.isReachable, status.canServe, status.alarms) = (true, true, [])
+        return status
+    }
+
+    @Test("a cluster works as long as one voter can serve")
+    func serving() {
+        var statuses = self.healthy
+        (statuses[0].canServe, statuses[1].canServe) = (false, false)
+        #expect(statuses.failure == nil)
+        statuses[2].role = "standby"
+        #expect(statuses.failure?.contains("cannot grant leases") == true)
+    }
+
+    @Test("addresses of two working clusters are a failure")
+    func twoClusters() {
+        var statuses = self.healthy
+        statuses[2].clusterID = "b"
+        #expect(statuses.failure?.contains("host1.example:1 and host2.example:1; host3.example:1") == true)
+    }
+
+    @Test(
+        "an alarm is left out if the statuses show that its cause has ended",
+        arguments: ["HoldfastNoLeader", "HoldfastControllerDown", "HoldfastControllerIsolated", "HoldfastWorkerDown"]
+    )
+    func outdatedAlarm(alert: String) {
+        var statuses = self.healthy
+        statuses[0].alarms = [.init(alert: alert, critical: true, controller: 2, text: "", detail: nil, remedy: "")]
+        #expect(statuses.alarms == [])
+        (statuses[0].role, statuses[1].problem) = ("follower", "it has no leader")
+        #expect(statuses.alarms?.count == 1)
+    }
+}
