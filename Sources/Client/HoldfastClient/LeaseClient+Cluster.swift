@@ -1,4 +1,4 @@
-package import HoldfastAPIMessages
+import HoldfastAPIMessages
 import HoldfastRPC
 import HoldfastUtilities
 
@@ -182,20 +182,12 @@ extension LeaseClient {
 
     /// Opens a separate connection to one controller. Close it when you no longer need it.
     ///
-    /// - Parameter name: the controller's id or address.
-    /// - Throws: `LeaseClientError`, with the code `configuration` if no controller with this id was found, or
+    /// - Parameter name: the controller's id, address or host name.
+    /// - Throws: `LeaseClientError`, with the code `configuration` unless exactly one controller has this name, or
     ///   `CancellationError`.
     public func controller(_ name: String) async throws -> ControllerConnection {
         if (try? HostAndPort(name)) != nil { return try await self.connect(toMember: name) }
-        let statuses = await self.controllerStatuses()
-        guard let id = UInt64(name), let match = statuses.first(where: { $0.id == id }) else {
-            let ids = statuses.compactMap(\.id).map { "\($0)" }.joined(separator: ", ")
-            throw LeaseClientError(
-                .configuration,
-                "there is no controller \"\(name)\": use an address or one of these ids: \(ids.isEmpty ? "none" : ids)"
-            )
-        }
-        return try await self.connect(toMember: match.address)
+        return try await self.connect(toMember: self.controllerStatuses().member(name).address)
     }
 
     /// Connects to the controller with this address. Behind a load balancer, first tries to reach it through that.

@@ -102,7 +102,7 @@ struct ReplaceKey: ClusterCommand {
             "The old certificate stays valid until it expires. If its key was stolen, use rotate-authority instead."
     )
 
-    @Argument(help: "The id or the address of the controller.")
+    @Argument(help: "The id, address or host name of the controller.")
     var controller: String
 
     @OptionGroup var output: OutputOptions

@@ -1,4 +1,6 @@
 import ArgumentParser
+import FoundationEssentials
+import HoldfastAPIMessages
 import HoldfastAgentCommands
 import HoldfastClient
 import HoldfastCommandLineSupport
@@ -8,7 +10,7 @@ import HoldfastJSON
 struct ControllerAddress: EngineAddress {
     typealias Unit = ControllerUnit
 
-    @Option(help: "The id or the address of a controller. (default: the leader)")
+    @Option(help: "The id, address or host name of a controller. (default: the leader)")
     var controller: String?
 
     @Option(help: "The path of a controller's engine.socket, which works even without the API server.")
@@ -45,8 +47,40 @@ struct ControllerAddress: EngineAddress {
 struct ControllerUnit: JournalUnit {
     static let program = "holdfastd"
 
-    @Option(help: "Show only the controller with this id. (default: all on this host)")
-    var controller: UInt64?
+    private static let folder = "/var/lib/holdfast"
 
-    var unit: String? { self.controller.map { "holdfastd@\($0).service" } }
+    /// The part of `cluster.json` that names a controller.
+    private struct Identity: Decodable {
+        let id: UInt64
+        let controllers: [MemberAddress]
+
+        enum CodingKeys: String, CodingKey {
+            case id = "controller-id"
+            case controllers
+        }
+    }
+
+    @Option(
+        help: ArgumentHelp(
+            "Show only the controller with this id, address or host name. (default: all on this host)",
+            discussion: "Users who cannot read /var/lib/holdfast must use the NAME of its unit holdfastd@NAME."
+        )
+    )
+    var controller: String?
+
+    var unit: String? { self.controller.map { "holdfastd@\(Self.instances(named: $0).first ?? $0).service" } }
+
+    func validate() throws {
+        guard let name = self.controller, Self.instances(named: name).count > 1 else { return }
+        throw ValidationError("several controllers on this host have the name \(name): use an id or an address")
+    }
+
+    /// Returns the folders of the controllers with this name. Reads local files, because the cluster may be down.
+    private static func instances(named name: String) -> [String] {
+        ((try? FileManager.default.contentsOfDirectory(atPath: Self.folder)) ?? []).filter { instance in
+            let file = URL(filePath: "\(Self.folder)/\(instance)/data/identity/cluster.json")
+            guard let own = try? JSONDecoder().decode(Identity.self, from: Data(contentsOf: file)) else { return false }
+            return own.controllers.contains { $0.id == own.id && $0.hasName(name) }
+        }
+    }
 }

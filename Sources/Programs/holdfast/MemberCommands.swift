@@ -28,8 +28,8 @@ struct RemoveController: ClusterCommand {
             "A removed controller stops by itself. The cluster refuses a removal that would leave it without a majority."
     )
 
-    @Argument(help: "The id of the controller.")
-    var id: UInt64
+    @Argument(help: "The id, address or host name of the controller.")
+    var controller: String
 
     @Flag(help: "Remove a working controller even if only two remain. The cluster then stops if either of them fails.")
     var force = false
@@ -37,11 +37,13 @@ struct RemoveController: ClusterCommand {
     @OptionGroup var output: OutputOptions
 
     func execute() async throws -> Int32 {
-        try await withClient { client in
-            try await client.callLeader(API.removeMember, MemberRemoval(id: self.id, force: self.force))
+        let id = try await withClient { client in
+            let id = try await client.controllerID(self.controller)
+            try await client.callLeader(API.removeMember, MemberRemoval(id: id, force: self.force))
             await client.saveMembers()
+            return id
         }
-        try self.output.print(.members(["id": .number(self.id)]), text: "removed controller \(self.id)")
+        try self.output.print(.members(["id": .number(id)]), text: "removed controller \(id)")
         return ExitStatus.success
     }
 }
@@ -79,8 +81,8 @@ struct TransferCommand: ClusterCommand {
         discussion: "If the next leader is not ready or its election is slow, the command keeps trying for about 20 s."
     )
 
-    @Argument(help: "The id of the next leader. By default, the current leader chooses it.")
-    var id: UInt64?
+    @Argument(help: "The id, address or host name of the next leader. By default, the current leader chooses it.")
+    var controller: String?
 
     @OptionGroup var output: OutputOptions
 
@@ -100,17 +102,19 @@ struct TransferCommand: ClusterCommand {
     /// Returns the leader after the last attempt, and whether it is the requested one.
     private func transfer(with client: LeaseClient) async throws -> (leader: UInt64?, isDone: Bool) {
         var leader = try await client.waitForLeader()
+        var id: UInt64?
+        if let name = self.controller { id = try await client.controllerID(name) }
         let (original, deadline) = (leader.id, ContinuousClock.now + LeaseClient.memberChangeTimeout)
         var term = leader.term
         var reasons: Set<Substring> = []
         // Check who leads even after a failed call, because the target can still win its election later.
-        while self.id == nil ? leader.id == original : leader.id != self.id {
+        while id == nil ? leader.id == original : leader.id != id {
             guard .now < deadline else { return (leader.id, false) }
             // If the wrong controller has won an election, holders need time to extend their leases before the next one.
             if exchange(&term, with: leader.term) != leader.term { try await Task.sleep(for: .seconds(3)) }
             do {
                 let connection = try await client.controller(leader.address)
-                _ = try await connection.call(API.transferLeadership, LeadershipTransfer(id: self.id))
+                _ = try await connection.call(API.transferLeadership, LeadershipTransfer(id: id))
             } catch let error as LeaseClientError where error.isTransient {
                 let reason =
                     error.protocolCode == "not leader"
@@ -137,8 +141,8 @@ struct CanStop: ClusterCommand {
             """
     )
 
-    @Argument(help: "The id of the controller.")
-    var id: UInt64
+    @Argument(help: "The id, address or host name of the controller.")
+    var controller: String
 
     @Option(
         help:
@@ -150,16 +154,16 @@ struct CanStop: ClusterCommand {
     @OptionGroup var output: OutputOptions
 
     func execute() async throws -> Int32 {
-        let (status, reason) = try await withClient(self.wait)
+        let (status, id, reason) = try await withClient(self.wait)
         try self.output.print(
-            .members(["id": .number(self.id), "can-stop": .bool(reason == nil), "reason": .text(reason)]),
-            text: "controller \(self.id) " + (reason.map { "cannot stop: \($0)" } ?? "can stop"),
+            .members(["id": .number(id), "can-stop": .bool(reason == nil), "reason": .text(reason)]),
+            text: "controller \(self.controller) " + (reason.map { "cannot stop: \($0)" } ?? "can stop"),
             isFailure: reason != nil
         )
         return status
     }
 
-    private func wait(_ client: LeaseClient) async throws -> (status: Int32, reason: String?) {
+    private func wait(_ client: LeaseClient) async throws -> (status: Int32, id: UInt64?, reason: String?) {
         let deadline = ContinuousClock.now + self.timeout.duration
         var period = SafePeriod()
         var printed = ""
@@ -170,16 +174,19 @@ struct CanStop: ClusterCommand {
                 // Fail at once if the token or the certificate is wrong.
                 do { _ = try await client.connection() } catch let error as LeaseClientError where error.isTransient {}
             }
-            let check = StopCheck(stopping: self.id, in: statuses)
+            // Look the name up each time, because a controller gets a new id when it replaces its disk.
+            let hasAnswers = statuses.contains(where: \.isReachable)
+            let id = try UInt64(self.controller) ?? (hasAnswers ? statuses.member(self.controller).id : nil)
+            let check = StopCheck(stopping: id ?? 0, in: statuses)
             // Only a controller that has answered itself has an applied index.
             let isIndirect = statuses.contains { $0.isReachable && $0.appliedIndex == nil }
             if period.isComplete(after: check, isIndirect: isIndirect, requested: start, now: .sinceBoot()) {
-                return (ExitStatus.success, nil)
+                return (ExitStatus.success, id, nil)
             }
             switch check {
-            case .impossible(let reason): return (ExitStatus.failure, reason)
+            case .impossible(let reason): return (ExitStatus.failure, id, reason)
             case .notYet(let reason):
-                guard .now < deadline else { return (ExitStatus.held, reason) }
+                guard .now < deadline else { return (ExitStatus.held, id, reason) }
                 if exchange(&printed, with: reason) != reason { Terminal.printError("waiting: \(reason)") }
             case .safe: break
             }
@@ -204,6 +211,13 @@ extension LeaseClient {
             }
             try await Task.sleep(for: .milliseconds(100))
         }
+    }
+
+    /// Returns the id of the controller with this id, address or host name. Waits for a leader, who knows the current ids.
+    fileprivate func controllerID(_ name: String) async throws -> UInt64 {
+        if let id = UInt64(name) { return id }
+        try await self.waitForLeader()
+        return try await self.controllerStatuses().member(name).id
     }
 
     fileprivate static let memberChangeTimeout = Duration.seconds(20)

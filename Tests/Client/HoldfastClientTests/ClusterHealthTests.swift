@@ -38,4 +38,15 @@ import Testing
         (statuses[0].role, statuses[1].problem) = ("follower", "it has no leader")
         #expect(statuses.alarms?.count == 1)
     }
+
+    @Test("a controller is found by its id, its address or its host name, unless several have that name")
+    func names() throws {
+        var statuses = self.healthy
+        for name in ["2", "host2.example:1", "HOST2.example", "host2"] { #expect(try statuses.member(name).id == 2) }
+        statuses[2].address = "host2.example:2"
+        statuses[0].address = "10.0.0.1:1"
+        for name in ["4", "host", "host2", "10", "10.0", ""] {
+            #expect(throws: LeaseClientError.self) { try statuses.member(name) }
+        }
+    }
 }
