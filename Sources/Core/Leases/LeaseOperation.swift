@@ -1,3 +1,5 @@
+import HoldfastUtilities
+
 /// Identifies one operation. The client can choose the id. Otherwise, the controller that receives the call chooses it.
 /// If the outcome of an operation is unknown, the operation can be sent again with the same id.
 package struct OperationID: Hashable, Sendable {
@@ -77,6 +79,8 @@ package indirect enum LeaseCommand: Hashable, Sendable {
     /// Sets or removes an account. `version` is the `AccountTable.version` on which the change is based. The command has no
     /// effect if another one has changed the table first, and its result is then `notHeld`.
     case changeAccount(String, to: StoredAccount?, version: UInt64)
+    /// Sets an account as `changeAccount` does, and keeps the token with `oldHash` valid for this much more global time.
+    case rotateToken(String, to: StoredAccount, oldHash: String, milliseconds: UInt64, version: UInt64)
     /// Adds or removes a model, with the same condition as `changeAccount`.
     case changeModel(String, to: StoredModel?, version: UInt64)
 
@@ -86,7 +90,7 @@ package indirect enum LeaseCommand: Hashable, Sendable {
         case .claim(let key, _, _), .candidate(let key, _, _, _, _), .extend(let key, _, _), .revoke(let key, _, _),
             .pin(let key, _), .unpin(let key, _), .resolve(let key, _, _):
             key
-        case .changeAccount, .changeModel: nil
+        case .changeAccount, .rotateToken, .changeModel: nil
         }
     }
 
@@ -95,7 +99,7 @@ package indirect enum LeaseCommand: Hashable, Sendable {
         switch self {
         case .claim(_, _, let milliseconds), .candidate(_, _, let milliseconds, _, _), .extend(_, _, let milliseconds):
             milliseconds
-        case .revoke, .pin, .unpin, .resolve, .changeAccount, .changeModel: nil
+        case .revoke, .pin, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel: nil
         }
     }
 }
@@ -126,7 +130,7 @@ package struct LeaseOperation: Hashable, Sendable {
         case .pin: .pin
         case .unpin: .unpin
         case .resolve: .resolve
-        case .changeAccount, .changeModel: .account
+        case .changeAccount, .rotateToken, .changeModel: .account
         }
     }
 
@@ -138,7 +142,7 @@ package struct LeaseOperation: Hashable, Sendable {
         switch self.command {
         case .claim(_, let holder, _), .candidate(_, let holder, _, _, _), .extend(_, let holder, _): holder
         case .revoke(_, let holder, _): holder
-        case .pin, .unpin, .resolve, .changeAccount, .changeModel: nil
+        case .pin, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel: nil
         }
     }
 
@@ -148,7 +152,7 @@ package struct LeaseOperation: Hashable, Sendable {
             switch self.command {
             case .pin(_, let entity), .unpin(_, let entity?): entity.utf8.count
             case .resolve: 32
-            case .changeAccount, .changeModel: 2 * LeaseLimits.nameBytes
+            case .changeAccount, .rotateToken, .changeModel: 2 * LeaseLimits.nameBytes
             case .claim, .candidate, .extend, .revoke, .unpin: self.holder?.text.utf8.count ?? 0
             }
         return 64 + otherBytes
@@ -173,7 +177,21 @@ package struct LeaseBatch: Hashable, Sendable {
     /// The operations, in the order in which they are applied.
     package var operations: [LeaseOperation]
 
-    package init(clock: GlobalTime, date: UInt64 = 0, durationPercent: Int = 100, operations: [LeaseOperation]) {
+    /// The version of the entry's format, which also selects the rules with which every replica applies it.
+    ///
+    /// Version 9 adds `LeaseCommand.rotateToken`. With it, a pin protects a grant to a candidate only after its confirmation.
+    package var version: UInt8
+
+    /// - Parameter version: the lowest version to use. A follower of a newer release can forward a command that needs a higher one.
+    package init(
+        clock: GlobalTime,
+        date: UInt64 = 0,
+        durationPercent: Int = 100,
+        operations: [LeaseOperation],
+        version: UInt8 = FormatVersion.logEntry
+    ) {
+        let rotatesToken = operations.contains { if case .rotateToken = $0.command { true } else { false } }
+        self.version = rotatesToken ? max(version, 9) : version
         self.clock = clock
         self.date = date
         self.durationPercent = durationPercent

@@ -11,8 +11,12 @@
 package enum FormatVersion {
     /// Lease operations in the payload of a Raft log entry.
     package static let logEntry: UInt8 = 8
+    /// The versions that this release applies; see `LeaseBatch.version`.
+    package static let readableLogEntries: ClosedRange<UInt8> = 8...9
     /// A snapshot of the replicated lease state.
     package static let leaseSnapshot: UInt8 = 7
+    /// The versions that this release reads; see `LeaseState.snapshotVersion`.
+    package static let readableLeaseSnapshots: ClosedRange<UInt8> = 7...8
     /// A Raft message between two controllers.
     package static let raftMessage: UInt8 = 1
     /// A lease request or response between two controllers.
@@ -20,5 +24,6 @@ package enum FormatVersion {
     /// The controllers of a cluster, in the Raft log and in each snapshot.
     package static let clusterConfiguration: UInt8 = 2
     /// The versions of the protocol between controllers that this release supports. Two controllers need one in common.
-    package static let peerProtocols: ClosedRange<UInt16> = 4...4
+    /// Version 5 has the same messages as 4, and promises that the controller applies log entries of version 9.
+    package static let peerProtocols: ClosedRange<UInt16> = 4...5
 }

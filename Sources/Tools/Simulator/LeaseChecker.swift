@@ -16,6 +16,8 @@ struct LeaseChecker {
         /// The lease of the session to which this lease belongs.
         var session: LeaseKey?
         var priority: UInt8 = 0
+        /// False while pins do not protect a grant to a candidate.
+        var isConfirmed = true
     }
 
     /// A client that waits for a lease.
@@ -50,6 +52,9 @@ struct LeaseChecker {
     /// The tokens of leases that were revoked by the holder or by force. These leases can end before the granted time
     /// has passed.
     private var revokedEarly: Set<FencingToken> = []
+    /// The `LeaseBatch.version` of the current log entry.
+    private var entryVersion: UInt8 = 0
+    private(set) var accounts = AccountChecker()
     var holders = ActiveHolders()
     private(set) var totals = SimulationTotals()
 
@@ -115,6 +120,8 @@ struct LeaseChecker {
         guard output.results.count == batch.operations.count else {
             throw Violation("a batch of \(batch.operations.count) operations had \(output.results.count) results")
         }
+        self.totals[.endedOldTokens] += self.accounts.advance(from: self.globalTime, to: batch.clock)
+        self.entryVersion = batch.version
         self.globalTime = max(self.globalTime, batch.clock)
         self.durationPercent = UInt64(batch.durationPercent)
         guard output.globalTime == self.globalTime else {
@@ -133,7 +140,9 @@ struct LeaseChecker {
         if let event = events.first { throw Violation("unexpected event: \(event)") }
     }
 
-    private func isPinned(_ key: LeaseKey) -> Bool { self.pins[key]?.isEmpty == false }
+    private func isPinned(_ key: LeaseKey) -> Bool {
+        self.pins[key]?.isEmpty == false && self.held[key]?.isConfirmed != false
+    }
 
     private func end(of lease: HeldLease) -> GlobalTime { lease.session.flatMap { self.held[$0]?.end } ?? lease.end }
 
@@ -202,7 +211,8 @@ struct LeaseChecker {
             token: token,
             end: best.end ?? .zero,
             session: session,
-            priority: best.priority
+            priority: best.priority,
+            isConfirmed: self.entryVersion < 9
         )
         try self.granted(key, lease, now: now)
     }
@@ -250,6 +260,7 @@ struct LeaseChecker {
         case .expired(let key, lease.holder, lease.token):
             guard !self.isPinned(key) else { throw Violation("guarantee 4: \(key) is pinned and has expired") }
             self.totals[.expiries] += 1
+            if self.pins[key]?.isEmpty == false { self.totals[.unconfirmedExpiries] += 1 }
         case .revoked(_, lease.holder, lease.token): self.totals[.revokes] += 1
         default: throw Violation("\(event), but \(lease.holder) held it with token \(lease.token)")
         }
@@ -333,7 +344,13 @@ struct LeaseChecker {
             if let entity { self.pins[key]?.remove(entity) } else { self.pins[key] = nil }
             let isPinned = self.pins[key]?.isEmpty == false
             guard result == .pinned(isPinned) else { throw Violation("guarantee 4: an unpin had the result \(result)") }
-        case .resolve, .changeAccount, .changeModel: break
+        case .changeAccount(let name, _, let version):
+            try self.accounts.rotated(name, until: nil, basedOn: version, result)
+        case .rotateToken(let name, _, _, let milliseconds, let version):
+            let end = self.globalTime.advanced(byMilliseconds: milliseconds)
+            try self.accounts.rotated(name, until: end, basedOn: version, result)
+            self.totals[.rotations] += 1
+        case .resolve, .changeModel: break
         }
     }
 
@@ -421,6 +438,7 @@ struct LeaseChecker {
                     throw Violation("guarantee 1: \(key) granted to \(holder) while \(lease.holder) holds it")
                 }
                 lease.end = max(lease.end, end)
+                lease.isConfirmed = true
                 self.held[key] = lease
                 return
             }

@@ -75,9 +75,11 @@ extension SimulatedLeaseMachine {
     /// Applies the operations of a log entry so that every claim succeeds. If another client holds the lease, this
     /// first revokes it.
     private mutating func applyGrantingAll(_ batch: LeaseBatch) throws(LeaseCodecError) -> Applied {
-        var applied = try self.state.apply(entry: LeaseBatch(clock: batch.clock, operations: []).encoded())
+        var applied = try self.state.apply(
+            entry: LeaseBatch(clock: batch.clock, operations: [], version: batch.version).encoded()
+        )
         for operation in batch.operations {
-            let entry = LeaseBatch(clock: batch.clock, operations: [operation]).encoded()
+            let entry = LeaseBatch(clock: batch.clock, operations: [operation], version: batch.version).encoded()
             var trial = self.state
             if case .held? = try trial.apply(entry: entry).results.first, let key = operation.command.key {
                 try self.applySecretly(.revoke(key, holder: nil, force: true), like: operation)

@@ -63,6 +63,13 @@ extension Simulation {
         let key = wanted[self.random.below(wanted.count)]
         let own = client.leases.map(\.key).first(where: wanted.contains) ?? client.leases.first?.key ?? key
         let duration = self.random.pick(2_000...8_000)
+        if index == 9, self.mixesReleases, self.random.chance(permille: 100) {
+            let account = StoredAccount.active(.user, tokenHash: "\(client.operations)", models: [0])
+            let version = self.leases.accounts.version
+            return self.random.chance(permille: 200)
+                ? .changeAccount(key.name, to: account, version: version)
+                : .rotateToken(key.name, to: account, oldHash: "old", milliseconds: duration, version: version)
+        }
         // Half of the clients with an instance also have a session.
         if index < 3, let instance = client.name.instance {
             let session = LeaseKey(namespace: LeaseNamespace.session, model: key.model, name: instance)
@@ -174,7 +181,7 @@ extension Simulation {
         }
         if let unresolved = current.resolves {
             self.clients[index].unresolved = unresolved
-        } else if current.rejections < current.attempts {
+        } else if current.rejections < current.attempts, current.operation.command.key != nil {
             self.clients[index].unresolved = current.operation
         }
         self.sleep(index, self.random.pick(20...400))

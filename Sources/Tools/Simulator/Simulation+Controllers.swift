@@ -149,6 +149,7 @@ extension Simulation {
             guard controller.lastApplied >= known.previous, controller.lastApplied < index else {
                 throw Violation("\(id) applied \(index) after \(controller.lastApplied)")
             }
+            if known.version > self.entryVersion(of: controller) { self.report.totals[.newerEntries] += 1 }
         } else {
             guard index > self.lastCommand else { throw Violation("\(id) applied \(index), which the others skipped") }
             let batch: LeaseBatch
@@ -162,9 +163,10 @@ extension Simulation {
                 for key in Set(batch.operations.compactMap(\.command.key)) {
                     try self.leases.compare(key, controller.node?.machine.state.lease(key))
                 }
+                try self.leases.accounts.compare(controller.node?.machine.state.accounts)
                 if let invariant = controller.node?.machine.state.violatedInvariant { throw Violation(invariant) }
             }
-            self.outputs[index] = (output, self.lastCommand)
+            self.outputs[index] = (output, self.lastCommand, batch.version)
             self.lastCommand = index
         }
         controller.lastApplied = index

@@ -77,6 +77,7 @@ extension Simulation {
     private func propose(_ proposal: Proposer.Proposal?, _ controller: SimulatedController) throws(Violation) {
         guard var proposal else { return }
         proposal.batch.durationPercent = max(proposal.batch.durationPercent, self.faults.durationPercent)
+        proposal.batch.version = max(proposal.batch.version, self.entryVersion(of: controller))
         switch self.options.sabotage {
         case .failingProposals where self.now > self.healAt: return self.failed(proposal.tag, .draining, controller)
         case .laggingClock where self.now > self.healAt:
@@ -84,6 +85,18 @@ extension Simulation {
         default: break
         }
         try self.drive(controller, .propose(proposal.batch.encoded(), tag: proposal.tag))
+    }
+
+    /// Whether the cluster has controllers of two successive releases, which is so in half of the runs.
+    var mixesReleases: Bool { self.options.seed.isMultiple(of: 2) }
+
+    /// The version of the entries that a controller writes as the leader. With mixed releases, each second restart is an
+    /// upgrade or a downgrade.
+    func entryVersion(of controller: SimulatedController) -> UInt8 {
+        guard self.mixesReleases else { return FormatVersion.logEntry }
+        let versions = FormatVersion.readableLogEntries
+        return (controller.index + controller.startCount / 2).isMultiple(of: 2)
+            ? versions.upperBound : versions.lowerBound
     }
 
     /// Returns the current time of the controller's own clock. A leader computes global time from it.

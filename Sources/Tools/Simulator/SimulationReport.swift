@@ -156,6 +156,10 @@ package struct SimulationTotals: Sendable, Hashable {
         case lostDisks = "lost disks"
         case acceptedCopies = "accepted copies of disks"
         case backups
+        case unconfirmedExpiries = "expiries of unconfirmed pinned leases"
+        case rotations
+        case endedOldTokens = "ends of old tokens"
+        case newerEntries = "entries applied by an older release"
         case lostControllers = "controllers lost by programs"
     }
 

@@ -89,4 +89,54 @@ import Testing
         #expect(scene.pin(by: "p0") == .pinned(true))
         #expect(scene.state.pins(key("db")).count == LeaseLimits.pinsPerKey)
     }
+
+    /// Returns a scene in which the standbys y and z have waited, and y has got the pinned lease at the time 0.
+    private func grantToStandby(version: UInt8) throws -> Scene {
+        var scene = Scene()
+        scene.version = version
+        scene.claim(by: "x")
+        for holder in ["y", "z"] as [Holder] {
+            var claim = scene.operation(
+                .candidate(key("db"), holder: holder, milliseconds: 60_000, priority: 0, requestsHandover: false)
+            )
+            claim.token = FencingToken(1)
+            _ = scene.apply(claim)
+        }
+        scene.pin(by: "before")
+        scene.revoke(by: "x")
+        scene.pin(by: "after")
+        scene.state = try LeaseState(decoding: scene.state.encodedSnapshot())
+        return scene
+    }
+
+    @Test(
+        "the version of the granting entry decides whether a dead standby keeps a pinned lease",
+        arguments: [8, 9] as [UInt8],
+        [8, 9] as [UInt8]
+    )
+    func deadStandby(version: UInt8, laterVersion: UInt8) throws {
+        var scene = try self.grantToStandby(version: version)
+        scene.version = laterVersion
+        scene.tick(4_001)
+        #expect(scene.state.lease(key("db"))?.holder == (version == 8 ? "y" : nil))
+        #expect(scene.state.pins(key("db")).count == 2)
+    }
+
+    @Test(
+        "a standby confirms its grant with a claim or an extension, also under an older leader",
+        arguments: [true, false]
+    )
+    func confirmation(isClaim: Bool) throws {
+        var scene = try self.grantToStandby(version: 9)
+        scene.version = 8
+        if isClaim { scene.claim(by: "y") } else { scene.extend(by: "y") }
+        #expect(scene.tick(1_000_000).isEmpty)
+    }
+
+    @Test("the second standby must also confirm a pinned lease")
+    func secondStandby() throws {
+        var scene = try self.grantToStandby(version: 9)
+        scene.revoke(by: "y")
+        #expect(scene.tick(4_001) == [.expired(key("db"), holder: "z", token: FencingToken(3))])
+    }
 }

@@ -146,7 +146,7 @@ struct ReferenceModel {
             if let entity { self.pins[key]?.remove(entity) } else { self.pins[key] = nil }
             return .pinned(!self.pins[key, default: []].isEmpty)
         // The simulator checks candidates and sessions.
-        case .candidate, .resolve, .changeAccount, .changeModel: return .invalid("")
+        case .candidate, .resolve, .changeAccount, .rotateToken, .changeModel: return .invalid("")
         }
     }
 

@@ -51,6 +51,59 @@ import Testing
         #expect(try LeaseState(decoding: Self.bytes(Self.snapshot)).encodedSnapshot() == state.encodedSnapshot())
     }
 
+    /// A log entry of version 9, with `newBatch`.
+    private static let newEntry = """
+        aaaa
+        """
+    /// A snapshot of version 8, with the state after that entry.
+    private static let newSnapshot = """
+        bbbb
+        """
+
+    /// Leaves an unconfirmed grant and an old token.
+    private static let newBatch = LeaseBatch(
+        clock: at(1_000),
+        operations: zip(
+            1...,
+            [
+                LeaseCommand.claim(key("db"), holder: "x", milliseconds: 5_000),
+                .candidate(key("db"), holder: "y", milliseconds: 5_000, priority: 0, requestsHandover: false),
+                .revoke(key("db"), holder: "x", force: false),
+                .rotateToken(
+                    "a",
+                    to: .active(.user, tokenHash: "00", models: [0]),
+                    oldHash: "11",
+                    milliseconds: 7,
+                    version: 0
+                ),
+            ]
+        ).map { LeaseOperation(id: OperationID(high: 2, low: $0), notAfter: at(5_000), command: $1) }
+    )
+
+    @Test("an entry of version 9 and its snapshot can be read, and an entry of version 8 cannot contain a rotation")
+    func newVersions() throws {
+        do {
+            var s = LeaseState(); _ = s.apply(Self.newBatch);
+            print("BYTES", Self.newBatch.encoded(), s.encodedSnapshot())
+        }  // TEMP
+        var (state, entry) = (LeaseState(), Self.bytes(Self.newEntry))
+        try #require(try LeaseBatch(decoding: entry) == Self.newBatch)
+        _ = state.apply(Self.newBatch)
+        #expect(try LeaseState(decoding: Self.bytes(Self.newSnapshot)).encodedSnapshot() == state.encodedSnapshot())
+        entry[2] = 8
+        #expect(throws: LeaseCodecError.self) { try LeaseBatch(decoding: entry) }
+    }
+
+    @Test("a state keeps the old format until it contains something new, and the new format from then on")
+    func snapshotVersions() throws {
+        var state = try LeaseState(decoding: Self.bytes(Self.snapshot))
+        _ = state.apply(LeaseBatch(clock: at(1_000), operations: [], version: 9))
+        #expect(state.encodedSnapshot() == Self.bytes(Self.snapshot))
+        _ = state.apply(Self.newBatch)
+        _ = state.apply(LeaseBatch(clock: at(100_000), operations: [], version: 8))
+        #expect(try state.count == 0 && LeaseState(decoding: state.encodedSnapshot()).snapshotVersion == 8)
+    }
+
     private static func bytes(_ hexadecimal: String) -> [UInt8] {
         let digits = hexadecimal.compactMap(\.hexDigitValue)
         return stride(from: 0, to: digits.count, by: 2).map { UInt8(digits[$0] << 4 | digits[$0 + 1]) }

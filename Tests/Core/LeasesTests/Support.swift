@@ -26,6 +26,8 @@ func at(_ milliseconds: UInt64) -> GlobalTime { GlobalTime(milliseconds: millise
 /// A lease state with short methods to apply commands.
 struct Scene {
     var state = LeaseState()
+    /// The version of the next log entries.
+    var version = FormatVersion.logEntry
     private var lastID: UInt64 = 0
 
     /// Creates an operation with a new id. Its time limit, `notAfter`, is one minute later than the global time.
@@ -40,17 +42,18 @@ struct Scene {
 
     @discardableResult
     mutating func apply(_ command: LeaseCommand, clock: UInt64 = 0) -> OperationResult {
-        self.state.apply(LeaseBatch(clock: at(clock), operations: [self.operation(command)])).results[0]
+        self.state.apply(LeaseBatch(clock: at(clock), operations: [self.operation(command)], version: self.version))
+            .results[0]
     }
 
     mutating func apply(_ operation: LeaseOperation, clock: UInt64 = 0) -> (OperationResult, [LeaseEvent]) {
-        let applied = self.state.apply(LeaseBatch(clock: at(clock), operations: [operation]))
+        let applied = self.state.apply(LeaseBatch(clock: at(clock), operations: [operation], version: self.version))
         return (applied.results[0], applied.events)
     }
 
     @discardableResult
     mutating func tick(_ clock: UInt64) -> [LeaseEvent] {
-        self.state.apply(LeaseBatch(clock: at(clock), operations: [])).events
+        self.state.apply(LeaseBatch(clock: at(clock), operations: [], version: self.version)).events
     }
 
     @discardableResult

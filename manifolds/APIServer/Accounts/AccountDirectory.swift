@@ -12,7 +12,7 @@ import Logging
 final class AccountDirectory: Sendable {
     private struct State {
         var accounts: Accounts
-        var clients: [UInt64: (client: APIClient, end: @Sendable (_ reason: String) -> Void)] = [:]
+        var clients: [UInt64: (client: APIClient, tokenHash: String, end: @Sendable (_ reason: String) -> Void)] = [:]
         var quotas: [String: AccountQuota] = [:]
         var agentLogins: TokenBucket
         var failedLogins: TokenBucket
@@ -103,7 +103,7 @@ final class AccountDirectory: Sendable {
                 address: connection.address,
                 wantsBriefResults: login.wantsBriefResults
             )
-            state.clients[connection.id] = (client, end)
+            state.clients[connection.id] = (client, Account.hash(of: login.token), end)
             return client
         }
     }
@@ -149,9 +149,9 @@ final class AccountDirectory: Sendable {
             state.accounts = accounts
             let removed = Set(old.modelsByName.values.lazy.filter { accounts.modelsByName[$0.uuid] != $0 }.map(\.uuid))
             state.quotas = state.quotas.filter { accounts.byName[$0.key]?.role == $0.value.role }
-            return state.clients.values.filter { client, _ in
+            return state.clients.values.filter { client, tokenHash, _ in
                 guard let account = client.account else { return false }
-                guard let new = accounts.byName[account.name], new.tokenHash == account.tokenHash,
+                guard let new = accounts.byName[account.name], new.validHashes.contains(tokenHash),
                     new.role == account.role
                 else { return true }
                 guard new != account || !removed.isEmpty else { return false }

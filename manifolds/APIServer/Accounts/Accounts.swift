@@ -9,6 +9,10 @@ struct APIAccount: Sendable, Hashable {
     var tokenHash: String
     /// The numbers of the models that the account can use, beginning with its default model. Administrators can use all.
     var models: [UInt64] = [0]
+    /// The hash of the previous token, while a rotation keeps it valid.
+    var oldTokenHash: String?
+
+    var validHashes: Set<String> { [self.tokenHash, self.oldTokenHash ?? self.tokenHash] }
 
     var tag: String { String(self.name.prefix { $0 != ":" }) }
 
@@ -45,6 +49,7 @@ struct Accounts: Sendable {
     mutating func update(_ table: AccountTable) {
         let old = exchange(&self.table, with: table)
         for name in Self.changedNames(old.accounts, table.accounts) { self.read(name) }
+        for name in Self.changedNames(old.oldTokens, table.oldTokens) { self.read(name) }
         for name in Self.changedNames(old.models, table.models) { self.readModel(name) }
     }
 
@@ -55,20 +60,22 @@ struct Accounts: Sendable {
 
     private mutating func read(_ name: String) {
         guard !name.hasPrefix(reservedAccountPrefix) else { return }
-        if let old = self.byName.removeValue(forKey: name) {
-            let others = self.byHash[old.tokenHash]?.filter { $0 != old }
-            self.byHash[old.tokenHash] = others == [] ? nil : others
+        for hash in self.byName.removeValue(forKey: name)?.validHashes ?? [] {
+            let others = self.byHash[hash]?.filter { $0.name != name }
+            self.byHash[hash] = others == [] ? nil : others
         }
         switch self.table.accounts[name] {
         case .active(let role, let tokenHash, let models):
             self.byName[name] = APIAccount(name: name, role: role, tokenHash: tokenHash, models: models)
+            self.byName[name]?.oldTokenHash = self.table.oldTokens[name]?.hash
         case .removedAdministrator: break
         case nil:
             self.byName[name] = self.initial.last { $0.name == name }.map {
                 APIAccount(name: name, role: .admin, tokenHash: $0.tokenHash)
             }
         }
-        if let account = self.byName[name] { self.byHash[account.tokenHash, default: []].append(account) }
+        guard let account = self.byName[name] else { return }
+        for hash in account.validHashes { self.byHash[hash, default: []].append(account) }
     }
 
     private mutating func readModel(_ name: String) {

@@ -134,11 +134,15 @@ struct ByteReader {
 
     /// Reads the beginning of encoded data: the bytes `magic`, which identify the format, and the version of the
     /// format.
-    mutating func header(_ magic: StaticString, version: UInt8, _ field: StaticString) throws(LeaseCodecError) {
+    mutating func header(_ magic: StaticString, versions: ClosedRange<UInt8>, _ field: StaticString)
+        throws(LeaseCodecError) -> UInt8
+    {
         for index in 0..<magic.utf8CodeUnitCount {
             guard try self.byte(field) == magic.utf8Start[index] else { throw self.error(.notRecognised, field) }
         }
-        guard try self.byte(field) == version else { throw self.error(.unknownVersion, field) }
+        let version = try self.byte(field)
+        guard versions.contains(version) else { throw self.error(.unknownVersion, field) }
+        return version
     }
 
     func finish(_ field: StaticString) throws(LeaseCodecError) {

@@ -11,7 +11,7 @@ extension LeaseBatch {
 
     /// Encodes the batch as the payload of a log entry.
     package func encoded() -> [UInt8] {
-        var bytes = [UInt8(ascii: "L"), UInt8(ascii: "B"), FormatVersion.logEntry]
+        var bytes = [UInt8(ascii: "L"), UInt8(ascii: "B"), self.version]
         bytes.reserveCapacity(64 + 128 * self.operations.count)
         bytes.append(varint: self.clock.milliseconds)
         bytes.append(varint: self.date)
@@ -25,7 +25,7 @@ extension LeaseBatch {
     package init(decoding bytes: [UInt8]) throws(LeaseCodecError) {
         guard bytes.count <= Self.mostBytes else { throw LeaseCodecError(.tooLarge, field: "batch", offset: 0) }
         self = try ByteReader.read(bytes) { reader throws(LeaseCodecError) in
-            try reader.header("LB", version: FormatVersion.logEntry, "batch")
+            let version = try reader.header("LB", versions: FormatVersion.readableLogEntries, "batch")
             let clock = GlobalTime(milliseconds: try reader.varint("clock"))
             let date = try reader.varint("date")
             let percent = Int(
@@ -38,7 +38,15 @@ extension LeaseBatch {
                 atMost: Self.mostOperations
             )
             let operations = try [LeaseOperation](count, from: &reader)
-            return LeaseBatch(clock: clock, date: date, durationPercent: percent, operations: operations)
+            let batch = LeaseBatch(
+                clock: clock,
+                date: date,
+                durationPercent: percent,
+                operations: operations,
+                version: version
+            )
+            try reader.require(batch.version == version, "command")
+            return batch
         }
     }
 }

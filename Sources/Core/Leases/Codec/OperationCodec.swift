@@ -25,7 +25,7 @@ extension LeaseOperation {
 extension LeaseCommand {
     private enum Tag: UInt8 {
         case claim = 1
-        case candidate, extend, revoke, pin, unpin, resolve, changeAccount, changeModel
+        case candidate, extend, revoke, pin, unpin, resolve, changeAccount, changeModel, rotateToken
     }
 
     func encode(into bytes: inout [UInt8]) {
@@ -67,6 +67,13 @@ extension LeaseCommand {
             bytes.append(text: name)
             bytes.append(flag: account != nil)
             account?.encode(into: &bytes)
+            bytes.append(varint: version)
+        case .rotateToken(let name, let account, let oldHash, let milliseconds, let version):
+            bytes.append(Tag.rotateToken.rawValue)
+            bytes.append(text: name)
+            account.encode(into: &bytes)
+            bytes.append(text: oldHash)
+            bytes.append(varint: milliseconds)
             bytes.append(varint: version)
         case .changeModel(let name, let model, let version):
             bytes.append(Tag.changeModel.rawValue)
@@ -110,6 +117,14 @@ extension LeaseCommand {
             let name = try reader.text("account")
             let account = try reader.flag("account") ? StoredAccount(from: &reader) : nil
             self = .changeAccount(name, to: account, version: try reader.varint("version"))
+        case .rotateToken:
+            self = try .rotateToken(
+                reader.text("account"),
+                to: StoredAccount(from: &reader),
+                oldHash: reader.text("token hash"),
+                milliseconds: reader.varint("duration"),
+                version: reader.varint("version")
+            )
         case .changeModel:
             let name = try reader.text("model")
             let model = try reader.flag("model") ? StoredModel(from: &reader) : nil

@@ -9,13 +9,17 @@ extension LeaseState {
         let body = bytes.count - SnapshotReader.checksumBytes
         self = try ByteReader.read(bytes, to: body) { bytesReader throws(LeaseCodecError) in
             // Check the version before the checksum, so that an unknown version is not reported as damage.
-            try bytesReader.header(Self.snapshotMagic, version: FormatVersion.leaseSnapshot, "snapshot")
+            let version = try bytesReader.header(
+                Self.snapshotMagic,
+                versions: FormatVersion.readableLeaseSnapshots,
+                "snapshot"
+            )
             let checksum = bytesReader.bytes.loadUnaligned(fromByteOffset: body, as: UInt64.self)
             guard Self.snapshotChecksum(of: bytes[..<body]) == UInt64(littleEndian: checksum) else {
                 throw LeaseCodecError(.damaged, field: "checksum", offset: body)
             }
             var reader = SnapshotReader(bytes: bytesReader)
-            return try reader.state()
+            return try reader.state(version: version)
         }
     }
 }
@@ -32,8 +36,9 @@ private struct SnapshotReader {
     /// or a pin with this pair is read.
     var groups: [(key: LeaseKey, isUsed: Bool)] = []
 
-    mutating func state() throws(LeaseCodecError) -> LeaseState {
+    mutating func state(version: UInt8) throws(LeaseCodecError) -> LeaseState {
         var state = LeaseState()
+        state.snapshotVersion = version
         state.globalTime = GlobalTime(milliseconds: try self.bytes.varint("global time"))
         state.lastToken = FencingToken(try self.bytes.varint("last token", atMost: FencingToken.largest))
         state.table.advance(to: state.globalTime.milliseconds)
@@ -45,6 +50,7 @@ private struct SnapshotReader {
         try self.readResults(&state)
         try self.readHistory(&state)
         try self.readAccounts(&state)
+        if version >= 8 { try self.readOldTokens(&state) }
         state.cursorBase = try self.bytes.varint("cursor base", atMost: 1 << 63)
         state.salt = try self.bytes.word("salt")
         try self.bytes.finish("snapshot")
@@ -75,10 +81,11 @@ private struct SnapshotReader {
             let token = try self.bytes.varint("token", atMost: state.lastToken.rawValue)
             let end = try self.bytes.varint("end", atMost: max(latest.milliseconds, state.lastToken.rawValue))
             let flags = try self.bytes.byte("flags")
-            guard flags <= SnapshotFlags.all else {
+            guard flags <= SnapshotFlags.all(inVersion: state.snapshotVersion) else {
                 throw self.bytes.error(.unknownTag, "flags")
             }
             var new = LeaseTable.NewLease(token: token, end: .time(end))
+            new.isConfirmed = flags & SnapshotFlags.isUnconfirmed == 0
             new.isRevoking = flags & SnapshotFlags.isRevoking != 0
             if flags & SnapshotFlags.isInSession != 0 {
                 guard !key.isSession, let session = self.sessions[end] else {
@@ -250,6 +257,18 @@ private struct SnapshotReader {
         for _ in 0..<(try self.bytes.count("models", each: 5, atMost: LeaseLimits.accounts)) {
             let name = try self.accountName(after: &previous)
             state.accounts.models[name] = try StoredModel(from: &self.bytes)
+        }
+    }
+
+    private mutating func readOldTokens(_ state: inout LeaseState) throws(LeaseCodecError) {
+        var previous = ""
+        for _ in 0..<(try self.bytes.count("old tokens", each: 4, atMost: LeaseLimits.accounts)) {
+            let name = try self.accountName(after: &previous)
+            try self.bytes.require(state.accounts.accounts[name] != nil, "old tokens")
+            state.accounts.oldTokens[name] = try OldToken(
+                hash: self.bytes.text("token hash"),
+                end: self.bytes.varint("end")
+            )
         }
     }
 

@@ -37,7 +37,10 @@ enum SnapshotFlags {
     static let isEnding: UInt8 = 16
     /// Set if the session has ended because it was revoked.
     static let isSessionRevoked: UInt8 = 32
-    static let all: UInt8 = 63
+    /// See `LeaseTable.unconfirmed`.
+    static let isUnconfirmed: UInt8 = 64
+
+    static func all(inVersion version: UInt8) -> UInt8 { version >= 8 ? 127 : 63 }
 }
 
 extension LeaseState {
@@ -63,13 +66,14 @@ extension LeaseState {
             count: Self.snapshotMagic.utf8CodeUnitCount
         )
         bytes.append(contentsOf: magic)
-        bytes.append(FormatVersion.leaseSnapshot)
+        bytes.append(self.snapshotVersion)
         bytes.append(varint: self.globalTime.milliseconds)
         bytes.append(varint: self.lastToken.rawValue)
         self.table.encode(into: &bytes)
         self.results.encode(into: &bytes)
         self.history.encode(into: &bytes)
         self.accounts.encode(into: &bytes)
+        if self.snapshotVersion >= 8 { self.accounts.encodeOldTokens(into: &bytes) }
         bytes.append(varint: self.cursorBase)
         bytes.append(word: self.salt)
         bytes.append(word: Self.snapshotChecksum(of: bytes[...]))
@@ -111,8 +115,10 @@ extension LeaseTable {
             bytes.append(varint: lease.token)
             bytes.append(varint: lease.isInSession ? self.leases[Int(lease.end)].token : lease.end)
             let session = self.sessions[slot]
+            let unconfirmed = self.unconfirmed.contains(slot) ? SnapshotFlags.isUnconfirmed : 0
             bytes.append(
-                (lease.isRevoking ? SnapshotFlags.isRevoking : 0) | (lease.isInSession ? SnapshotFlags.isInSession : 0)
+                unconfirmed | (lease.isRevoking ? SnapshotFlags.isRevoking : 0)
+                    | (lease.isInSession ? SnapshotFlags.isInSession : 0)
                     | (lease.priority > 0 ? SnapshotFlags.hasPriority : 0)
                     | (session == nil ? 0 : SnapshotFlags.isSession)
                     | (session?.isEnding == true ? SnapshotFlags.isEnding : 0)
@@ -163,6 +169,15 @@ extension AccountTable {
         for (name, model) in self.models.sorted(by: { $0.key < $1.key }) {
             bytes.append(text: name)
             model.encode(into: &bytes)
+        }
+    }
+
+    fileprivate func encodeOldTokens(into bytes: inout [UInt8]) {
+        bytes.append(varint: UInt64(self.oldTokens.count))
+        for (name, token) in self.oldTokens.sorted(by: { $0.key < $1.key }) {
+            bytes.append(text: name)
+            bytes.append(text: token.hash)
+            bytes.append(varint: token.end)
         }
     }
 }

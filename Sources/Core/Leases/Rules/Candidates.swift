@@ -58,7 +58,13 @@ extension LeaseState {
         let best = self.table.candidates.byLease[key]?.enumerated().max { $0.element.priority < $1.element.priority }
         guard let (index, candidate) = best, let end = self.tenureEnd(of: candidate) else { return }
         self.table.candidates.remove(at: [index], for: key)
-        self.beginTenure(key, for: candidate.holder, until: end, priority: candidate.priority)
+        self.beginTenure(
+            key,
+            for: candidate.holder,
+            until: end,
+            priority: candidate.priority,
+            isConfirmed: !self.grantsNeedConfirmation
+        )
     }
 
     /// How long the tenure of a candidate would last if it began now: as long as its candidacy. Nil if the candidacy has ended.

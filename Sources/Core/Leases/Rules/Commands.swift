@@ -41,7 +41,14 @@ extension LeaseState {
             outcome = StoredOutcome(self.table.pins[key] == nil ? .unpinned : .pinned)
         case .resolve(let key, let id, let notAfter): return .unstored(self.resolve(id, of: key, notAfter: notAfter))
         case .changeAccount(let name, let account, let version):
-            outcome = self.changeAccounts(operation.command, basedOn: version) { $0.accounts[name] = account }
+            outcome = self.changeAccounts(operation.command, basedOn: version) { $0.setAccount(name, to: account) }
+        case .rotateToken(let name, let account, let oldHash, let milliseconds, let version):
+            let old = OldToken(hash: oldHash, end: self.globalTime.advanced(byMilliseconds: milliseconds).milliseconds)
+            outcome = self.changeAccounts(operation.command, basedOn: version) {
+                $0.accounts[name] = account
+                $0.oldTokens[name] = old
+            }
+            if outcome.kind == .accountChanged { self.snapshotVersion = 8 }
         case .changeModel(let name, let model, let version):
             outcome = self.changeAccounts(operation.command, basedOn: version) { $0.models[name] = model }
         }
@@ -74,6 +81,7 @@ extension LeaseState {
         guard !self.table.isEndingSession(slot) else { return StoredOutcome(.notHeld) }
         // The holder claims the lease for a session, but already has it with a time limit of its own.
         if milliseconds == 0, !lease.isInSession { return StoredOutcome(.noSession) }
+        self.table.confirm(slot)
         self.extensionSlack.record(Double(self.remaining(self.table.endTime(of: slot))) / 1_000)
         self.table.extend(slot, to: self.globalTime.advanced(byMilliseconds: milliseconds).milliseconds)
         return StoredOutcome(.granted, token: lease.token)
@@ -140,7 +148,9 @@ extension LeaseCommand {
         case .revoke(_, let holder, _): return holder.flatMap(LeaseLimits.violation(of:))
         case .pin(_, let entity), .unpin(_, let entity?): return LeaseLimits.violation(of: entity, as: "entity")
         case .unpin(_, entity: nil), .resolve: return nil
-        case .changeAccount(let name, _, _), .changeModel(let name, _, _):
+        case .rotateToken(_, _, _, let milliseconds, _) where milliseconds > LeaseLimits.longest:
+            return "the old token can stay valid for at most \(LeaseLimits.longest) ms"
+        case .changeAccount(let name, _, _), .rotateToken(let name, _, _, _, _), .changeModel(let name, _, _):
             return AccountTable.isValid(name: name)
                 ? nil : "the name must have 1 to \(LeaseLimits.nameBytes) ASCII characters"
         }

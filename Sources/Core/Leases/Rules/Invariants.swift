@@ -13,7 +13,8 @@ extension LeaseState {
             require(self.table.slot(of: key) == slot, "\(key) has one tenure, which its key finds")
             require(tokens.insert(lease.token).inserted, "the token of \(key) is unique")
             require(lease.token <= self.lastToken.rawValue, "the next token is larger than that of \(key)")
-            require(lease.isPinned == (self.table.pins[key] != nil), "\(key) is pinned exactly if it has pins")
+            let isProtected = self.table.pins[key] != nil && !self.table.unconfirmed.contains(slot)
+            require(lease.isPinned == isProtected, "\(key) is pinned exactly if it has pins and is confirmed")
             require(lease.isQueued || !lease.canEnd || self.table.isEndingSession(slot), "\(key) can expire")
             guard let session = lease.session else { return }
             require(self.table.sessions[session] != nil && !lease.isRevoking, "\(key) belongs to a session that exists")

@@ -13,6 +13,7 @@ extension LeaseState {
         answering: Bool = true
     ) -> (results: [OperationResult], events: [LeaseEvent]) {
         self.newlyRevoking = []
+        self.grantsNeedConfirmation = batch.version >= 9
         if self.globalTime == .zero { self.startTokens(at: batch.date) }
         if !batch.operations.isEmpty { self.durationPercent = batch.durationPercent }
         self.advanceTime(to: batch.clock)
@@ -55,6 +56,7 @@ extension LeaseState {
         if previous.milliseconds / 1_000 < now / 1_000 {
             self.tokenBySecond = (self.lastToken, self.tokenBySecond.current)
             self.removeEndedCandidacies()
+            self.accounts.removeOldTokens(endedBefore: now)
         }
         self.results.removeExpired(now: now)
         self.table.advance(to: now)

@@ -19,10 +19,23 @@ extension LeaseState {
     }
 
     /// Grants a free lease, with a fencing token that is larger than all earlier ones.
-    mutating func beginTenure(_ key: LeaseKey, for holder: Holder, until end: TenureEnd, priority: UInt8) {
+    mutating func beginTenure(
+        _ key: LeaseKey,
+        for holder: Holder,
+        until end: TenureEnd,
+        priority: UInt8,
+        isConfirmed: Bool = true
+    ) {
         precondition(self.table.slot(of: key) == nil, "a lease has at most one holder")
         self.lastToken.rawValue += 1
-        self.table.insert(key, holder: holder, .init(token: self.lastToken.rawValue, end: end, priority: priority))
+        let lease = LeaseTable.NewLease(
+            token: self.lastToken.rawValue,
+            end: end,
+            priority: priority,
+            isConfirmed: isConfirmed
+        )
+        self.table.insert(key, holder: holder, lease)
+        if !isConfirmed { self.snapshotVersion = 8 }
         self.events.append(.claimed(key, holder: holder, token: self.lastToken))
     }
 

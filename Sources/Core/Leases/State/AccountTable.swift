@@ -16,6 +16,15 @@ package enum StoredAccount: Sendable, Hashable, Codable {
     /// Hides an administrator with the same name in the `cluster.json` of any controller. Under a reserved name, it
     /// records that an administrator has removed the controller at an address.
     case removedAdministrator
+
+    var tokenHash: String? { if case .active(_, let hash, _) = self { hash } else { nil } }
+}
+
+/// The previous token of an account, which a rotation has kept valid.
+package struct OldToken: Sendable, Hashable, Codable {
+    package var hash: String
+    /// The global time in milliseconds after which the token is removed.
+    package var end: UInt64
 }
 
 package struct StoredModel: Sendable, Hashable, Codable {
@@ -39,8 +48,32 @@ package struct AccountTable: Sendable, Hashable, Codable {
     package internal(set) var version: UInt64 = 0
     package internal(set) var accounts: [String: StoredAccount] = [:]
     package internal(set) var models: [String: StoredModel] = [:]
+    /// By the name of the account.
+    package internal(set) var oldTokens: [String: OldToken] = [:]
 
     package init() {}
+
+    package init(from decoder: any Decoder) throws {
+        let fields = try decoder.container(keyedBy: CodingKeys.self)
+        self.version = try fields.decode(UInt64.self, forKey: .version)
+        self.accounts = try fields.decode([String: StoredAccount].self, forKey: .accounts)
+        self.models = try fields.decode([String: StoredModel].self, forKey: .models)
+        // Release 0.8 has saved the table without this field.
+        self.oldTokens = try fields.decodeIfPresent([String: OldToken].self, forKey: .oldTokens) ?? [:]
+    }
+
+    /// Sets or removes an account. If its token changes, its old token ends too.
+    mutating func setAccount(_ name: String, to account: StoredAccount?) {
+        let keepsToken = self.accounts[name]?.tokenHash.map { account?.tokenHash?.hasSameBytes(as: $0) == true }
+        if keepsToken != true { self.oldTokens[name] = nil }
+        self.accounts[name] = account
+    }
+
+    mutating func removeOldTokens(endedBefore now: UInt64) {
+        guard self.oldTokens.values.contains(where: { $0.end < now }) else { return }
+        self.oldTokens = self.oldTokens.filter { $0.value.end >= now }
+        self.version += 1
+    }
 
     var count: Int { self.accounts.count + self.models.count }
 
@@ -48,7 +81,7 @@ package struct AccountTable: Sendable, Hashable, Codable {
     package func hasSpace(for command: LeaseCommand) -> Bool {
         guard self.count >= LeaseLimits.accounts else { return true }
         return switch command {
-        case .changeAccount(let name, .some, _): self.accounts[name] != nil
+        case .changeAccount(let name, .some, _), .rotateToken(let name, _, _, _, _): self.accounts[name] != nil
         case .changeModel(let name, .some, _): self.models[name] != nil
         default: true
         }

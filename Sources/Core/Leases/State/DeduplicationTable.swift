@@ -278,7 +278,7 @@ enum ResultPriority: Int, CaseIterable, Sendable {
         case .claim(let key, _, _), .candidate(let key, _, _, _, _):
             self = key.isSingularController ? .critical : .claim
         case .extend(let key, _, _): self = key.isSingularController || key.isSession ? .critical : .extend
-        case .revoke, .pin, .unpin, .resolve, .changeAccount, .changeModel: self = .critical
+        case .revoke, .pin, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel: self = .critical
         }
     }
 

@@ -20,6 +20,10 @@ package struct LeaseState: Sendable {
     package internal(set) var cursorBase: UInt64 = 0
     /// A secret, so that a client cannot compute the id under which an operation of another model is stored.
     var salt: UInt64 = 0
+    /// The version of this state's snapshots. It becomes 8 with the first unconfirmed grant or old token, and stays so.
+    var snapshotVersion = FormatVersion.leaseSnapshot
+    /// The rule of the log entry that is being applied; see `LeaseTable.unconfirmed`.
+    var grantsNeedConfirmation = false
     /// The events of the log entry that is being applied. Empty between entries.
     var events: [LeaseEvent] = []
     /// The indexes of the `events` in which a holder has given up its lease without being asked to.

@@ -45,6 +45,7 @@ struct LeaseRecord: Sendable {
         get { self.word & Self.revoking != 0 }
         set { self.set(Self.revoking, newValue) }
     }
+    /// Whether the lease has a pin that protects it; see `LeaseTable.unconfirmed`.
     var isPinned: Bool {
         get { self.word & Self.pinned != 0 }
         set { self.set(Self.pinned, newValue) }
@@ -91,6 +92,9 @@ struct LeaseTable: Sendable {
     private(set) var pinnedKeysByModel: [String: Set<LeaseKey>] = [:]
     /// The number of pins of all leases together.
     private(set) var pinCount = 0
+    /// The slots of the leases that were granted to a candidate who has not claimed or extended them since. That
+    /// candidate may be dead, so pins do not protect these leases.
+    private(set) var unconfirmed: Set<Int> = []
     /// The sessions to which leases belong. The key is the slot of the session's own lease.
     private(set) var sessions: [Int: SessionRecord] = [:]
     /// The sessions that have ended but may still contain leases.
@@ -170,6 +174,7 @@ struct LeaseTable: Sendable {
         var end: LeaseState.TenureEnd
         var priority: UInt8 = 0
         var isRevoking = false
+        var isConfirmed = true
     }
 
     /// Adds a lease, which must be free, and returns its slot.
@@ -189,7 +194,7 @@ struct LeaseTable: Sendable {
             lease.end = UInt64(session)
             lease.isInSession = true
         }
-        lease.isPinned = self.pins[key] != nil
+        lease.isPinned = new.isConfirmed && self.pins[key] != nil
         let slot: Int
         if self.firstFree == Self.noSlot {
             slot = self.leases.count
@@ -199,6 +204,7 @@ struct LeaseTable: Sendable {
             self.firstFree = self.leases[slot].end
             self.leases[slot] = lease
         }
+        if !new.isConfirmed { self.unconfirmed.insert(slot) }
         self.slotsByKey.insert(slot, hash: key.indexHash)
         self.sorted.insert(slot, at: self.position(of: key, group: lease.group))
         self.changeCounts(by: 1, key, holder)
@@ -208,6 +214,12 @@ struct LeaseTable: Sendable {
         }
         self.queue(slot)
         return slot
+    }
+
+    /// Records that the holder knows of its lease.
+    mutating func confirm(_ slot: Int) {
+        guard !self.unconfirmed.isEmpty, self.unconfirmed.remove(slot) != nil else { return }
+        self.leases[slot].isPinned = self.pins[self.key(slot)] != nil
     }
 
     /// Sets the end of a lease, unless that would shorten it. Does nothing if the lease lasts as long as a session.
@@ -232,6 +244,7 @@ struct LeaseTable: Sendable {
         self.sorted.remove(
             at: self.sorted.positionNearLastChange(of: slot) ?? self.position(of: key, group: lease.group)
         )
+        self.unconfirmed.remove(slot)
         self.names.remove(at: lease.names)
         self.groups.release(Int(lease.group))
         self.leases[slot] = LeaseRecord(token: 0, end: self.firstFree)
@@ -389,7 +402,7 @@ struct LeaseTable: Sendable {
             }
         }
         guard let slot = self.slot(of: key) else { return }
-        self.leases[slot].isPinned = !entities.isEmpty
+        self.leases[slot].isPinned = !entities.isEmpty && !self.unconfirmed.contains(slot)
         self.queue(slot)
     }
 
