@@ -317,7 +317,7 @@ let package = Package(
             "Sources/Controller/HoldfastController",
             [
                 "ControllerServices", "HoldfastAPIServerManifold", "HoldfastClusterIdentity", "HoldfastConsensus",
-                "HoldfastDataDirectoryManifold",
+                "HoldfastCommandLineSupport", "HoldfastDataDirectoryManifold",
                 "DependencyEngine", "DependencyEngineTools", "EnginePlugins", "HoldfastGlobalClockUpdaterManifold",
                 "HoldfastHealthMonitorManifold", "HoldfastClient", "HoldfastLeadership", "ProcessWorkers",
                 "HoldfastResources",

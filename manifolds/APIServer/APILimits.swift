@@ -1,8 +1,7 @@
 import HoldfastLeases
 package import HoldfastRPCServer
-package import NIOCore
 
-/// The limits that operators can configure. docs/leases/api.md explains them. Sizes are in bytes.
+/// The limits of the API server. docs/leases/api.md says which of them are settings. Sizes are in bytes.
 package struct APILimits: Sendable, Hashable {
     package var server = HTTPServerLimits()
     package var sessions = SessionLimits()
@@ -29,9 +28,6 @@ package struct APILimits: Sendable, Hashable {
     /// The limit for pins, in the whole cluster.
     package var accountPins = 10_000
 
-    /// All accounts of the role `user` together get this many times the scan rate of one account.
-    package var usersAtFullRate = 1
-
     package init() {}
 
     /// Lowers the limit of connections, so that other controllers, the log and the engine's socket can always open files. Also ensures
@@ -42,12 +38,5 @@ package struct APILimits: Sendable, Hashable {
             max(openFiles - 192 - self.peerConnections, openFiles / 4)
         )
         self.accountConnections = min(self.accountConnections, max(self.server.connections / 2, 1))
-    }
-}
-
-extension TimeAmount {
-    package var wholeMilliseconds: Int {
-        get { Int(self.nanoseconds / 1_000_000) }
-        set { self = .milliseconds(Int64(newValue)) }
     }
 }

@@ -216,13 +216,12 @@ extension APIServices {
     /// Logs the accounts that have exceeded one of their rates.
     func logThrottledAccounts() {
         for (name, quota) in self.accounts.quotas {
-            let shared = quota.role == .user ? " or \"limits.users-at-full-rate\"" : ""
-            for (budget, setting, more) in [(quota.operations, "bytes", ""), (quota.scans, "scan-bytes", shared)]
+            for (budget, setting) in [(quota.operations, "bytes"), (quota.scans, "scan-bytes")]
             where budget?.takeDelayCount() ?? 0 > 0 {
                 self.audit.record(
                     .throttled,
                     account: name,
-                    "\(name) has exceeded \"limits.account-\(setting)-per-second\"\(more)"
+                    "\(name) has exceeded \"limits.account-\(setting)-per-second\""
                 )
             }
         }

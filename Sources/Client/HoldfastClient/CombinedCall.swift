@@ -28,7 +28,7 @@ struct CombinedCall: Sendable {
         }
     }
 
-    /// A controller's setting `message-bytes` is at least 8 KiB.
+    /// Every controller accepts messages of this size, even one of release 0.8 with the smallest limit.
     static let mostBytes = 8_000
 
     let kind: Kind

@@ -3,6 +3,7 @@ package import EngineAgent
 import FoundationEssentials
 package import HoldfastAPIServerManifold
 package import HoldfastClusterIdentity
+import HoldfastCommandLineSupport
 import HoldfastRPCServer
 package import HoldfastResources
 import HoldfastUtilities
@@ -245,29 +246,26 @@ private struct LimitSettings: Codable, Equatable {
         init?(intValue: Int) { nil }
     }
 
+    private struct GivenKey: CodingKey {
+        let stringValue: String
+        let intValue: Int? = nil
+
+        init(stringValue: String) { self.stringValue = stringValue }
+        init?(intValue: Int) { nil }
+    }
+
     private static let keys: [Key] = [
         Key("connections", \.server.connections, 1...1_000_000),
         Key("peer-connections", \.peerConnections, 8...10_000),
         Key("anonymous-connections", \.server.anonymousConnections, 1...100_000),
         Key("address-connections", \.server.anonymousConnectionsPerAddress, 1...100_000),
         Key("address-bytes-per-second", \.server.anonymousBytesPerSecond, 16 << 10...1 << 30),
-        Key("handshake-timeout-ms", \.server.firstRequestTimeout.wholeMilliseconds, 100...600_000),
-        Key("login-timeout-ms", \.sessions.loginTimeout.wholeMilliseconds, 100...600_000),
-        Key("failed-logins", \.sessions.failedLogins, 1...1_000),
-        Key("anonymous-message-bytes", \.server.anonymousMessageBytes, 1 << 10...1 << 20),
-        Key("http-header-bytes", \.server.requestHeadBytes, 1 << 10...64 << 10),
-        Key("http-body-bytes", \.server.requestBodyBytes, 1 << 10...16 << 10),
-        Key("message-bytes", \.server.messageBytes, 8 << 10...16 << 20),
-        Key("connection-requests", \.server.concurrentRequests, 1...65_536),
-        Key("connection-waits", \.server.concurrentWaits, 1...1_000_000),
-        Key("slow-reader-timeout-ms", \.server.slowReaderTimeout.wholeMilliseconds, 100...600_000),
         Key("account-connections", \.accountConnections, 1...1_000_000),
         Key("account-bytes-per-second", \.accountBytesPerSecond, 0...1 << 30),
         Key("account-scan-bytes-per-second", \.accountScanBytesPerSecond, 64 << 10...1 << 30),
         Key("account-memory-bytes", \.accountMemoryBytes, 16 << 20...1 << 40),
         Key("account-waits", \.accountWaits, 1...1_000_000),
         Key("account-leases", \.accountLeases, 1...2_000_000),
-        Key("users-at-full-rate", \.usersAtFullRate, 1...10_000),
         // SQLite stores at most 10^9 bytes in one value, and a snapshot also contains the results of operations.
         Key("state-bytes", \.stateBytes, 1 << 20...512 << 20),
         Key("account-pins", \.accountPins, 1...100_000),
@@ -278,6 +276,11 @@ private struct LimitSettings: Codable, Equatable {
     init() {}
 
     init(from decoder: any Decoder) throws {
+        for key in try decoder.container(keyedBy: GivenKey.self).allKeys {
+            if let problem = RemovedNames.problem(with: "limits.\(key.stringValue)") {
+                throw ConfigurationError(problem)
+            }
+        }
         let container = try decoder.container(keyedBy: Key.self)
         for key in Self.keys {
             self.values[keyPath: key.property] = try container.decode(InRange.self, forKey: key).wrappedValue

@@ -77,11 +77,10 @@ package final class BudgetGroup: Sendable {
         static func == (a: Self, b: Self) -> Bool { a.checkAt == b.checkAt }
     }
 
-    private let atFullRate: Int
     private let inUse = Locked((queue: Heap<Member>(), ids: Set<ObjectIdentifier>()))
 
-    /// Creates a group whose total rate is that of `atFullRate` budgets.
-    package init(atFullRate: Int) { self.atFullRate = atFullRate }
+    /// Creates a group whose total rate is that of one budget.
+    package init() {}
 
     /// Calls `reserve` with the cost of `bytes`, which grows with the number of budgets in use.
     fileprivate func share(_ bytes: Int, of budget: ClientBudget, now: Uptime, _ reserve: (Int) -> Duration) -> Duration
@@ -97,7 +96,7 @@ package final class BudgetGroup: Sendable {
                 }
             }
             let isNew = inUse.ids.insert(ObjectIdentifier(budget)).inserted
-            let delay = reserve(bytes * max(inUse.ids.count, self.atFullRate) / self.atFullRate)
+            let delay = reserve(bytes * inUse.ids.count)
             if isNew { inUse.queue.insert(Member(checkAt: budget.fullAt, budget: budget)) }
             return delay
         }

@@ -81,7 +81,7 @@ import Testing
     func sharedWaits() throws {
         var limits = APILimits()
         (limits.accountWaits, limits.server.connections) = (100, 1_000)
-        let shared = SharedQuota(limits)
+        let shared = SharedQuota()
         let quotas = (0...50).map { AccountQuota($0, role: .user, limits, sharing: shared) }
         for _ in 0..<100 {
             for quota in quotas.dropFirst() { _ = (try? quota.addWaits(1), try? quota.addConnection()) }
@@ -110,7 +110,7 @@ import Testing
     func reservations() throws {
         var (limits, one) = (APILimits(), Usage())
         (limits.accountLeases, one.leases) = (2, 1)
-        let quota = AccountQuota(1, role: .user, limits, sharing: SharedQuota(limits))
+        let quota = AccountQuota(1, role: .user, limits, sharing: SharedQuota())
         try quota.reserve(one, held: one, appliedIndex: 1)
         #expect(throws: RPCFailure.self) { try quota.reserve(one, held: one, appliedIndex: 1) }
         quota.endReservation(one, after: [.rejected(Rejection(.overloaded))])
@@ -234,7 +234,7 @@ import Testing
     func stateShare(role: Role, most: Int) throws {
         var limits = APILimits()
         limits.stateBytes = 1_000
-        let quota = AccountQuota(1, role: role, limits, sharing: SharedQuota(limits))
+        let quota = AccountQuota(1, role: role, limits, sharing: SharedQuota())
         try quota.reserve(Usage(bytes: most), held: .zero, stateBytes: 200, appliedIndex: 1)
         #expect(throws: RPCFailure.self) {
             try quota.reserve(Usage(bytes: 1), held: .zero, stateBytes: 200, appliedIndex: 1)

@@ -16,7 +16,7 @@ import Testing
             tag: try #require(EntityTag(tag)),
             account: nil,
             models: ModelAccess(defaultUUID: "m"),
-            quota: AccountQuota(1, role: .admin, APILimits(), sharing: SharedQuota(APILimits())),
+            quota: AccountQuota(1, role: .admin, APILimits(), sharing: SharedQuota()),
             address: ""
         )
     }

@@ -172,12 +172,12 @@ struct LimitTests {
 
     @Test("the budgets of a group share its rate equally, and get their own rate again when the others are idle")
     func group() {
-        let group = BudgetGroup(atFullRate: 2)
+        let group = BudgetGroup()
         let budgets = (0..<10).map { _ in ClientBudget(bytesPerSecond: 1_000, group: group) }
         for budget in budgets { #expect(budget.charge(100, now: .zero) == .zero) }
-        // Each of the ten budgets now has a fifth of its own rate.
+        // Each of the ten budgets now has a tenth of its own rate.
         let delay = budgets[0].charge(1_000, now: .zero)
-        #expect(budgets[0].charge(1_000, now: .zero) - delay == .seconds(5))
+        #expect(budgets[0].charge(1_000, now: .zero) - delay == .seconds(10))
         #expect(budgets[1].charge(100, now: .zero) == .zero)
         #expect(budgets[0].charge(3_000, now: .zero + .seconds(60)) == .seconds(1))
     }

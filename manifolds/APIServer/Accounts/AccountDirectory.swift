@@ -28,7 +28,7 @@ final class AccountDirectory: Sendable {
 
     init(initial: [Account], firstModel: String, limits: APILimits) {
         self.limits = limits
-        self.shared = SharedQuota(limits)
+        self.shared = SharedQuota()
         self.controllers = AccountQuota(.controllers, role: .admin, limits, sharing: self.shared)
         let interval = Duration.milliseconds(limits.loginIntervalMilliseconds)
         self.state = Locked(

@@ -11,11 +11,9 @@ final class SharedQuota: Sendable {
     fileprivate static let accountsWithAllWaits = 10
 
     /// The scans of the accounts with the role `user`.
-    fileprivate let scans: BudgetGroup
+    fileprivate let scans = BudgetGroup()
     fileprivate let connections = Locked(AccountUsage())
     fileprivate let waits = Locked(AccountUsage())
-
-    init(_ limits: APILimits) { self.scans = BudgetGroup(atFullRate: limits.usersAtFullRate) }
 }
 
 /// What all connections of one account use on this controller. Thread-safe.
