@@ -5,44 +5,48 @@ import Testing
 
 @Suite struct EnrolmentTests {
     private enum Peer: CaseIterable {
-        case silent, empty, otherList, wrongAddress, enrolling, follower, leader, foreignFollower
+        case silent, empty, objecting, otherList, wrongAddress, enrolling, follower, leader, foreignFollower
     }
 
     private func answer(_ peer: Peer, at index: Int, in list: [ClusterController]) -> Enrolment.Answer? {
         let state: Enrolment.Answer.State
         switch peer {
         case .silent: return nil
-        case .empty, .otherList, .wrongAddress: state = .empty
+        case .empty, .objecting, .otherList, .wrongAddress: state = .empty
         case .enrolling: state = .enrolling
         case .follower: state = .member(cluster: "a", leadingTerm: nil)
         case .leader: state = .member(cluster: "a", leadingTerm: UInt64(index + 1))
         case .foreignFollower: state = .member(cluster: "b", leadingTerm: nil)
         }
-        return .init(
+        var answer = Enrolment.Answer(
             address: peer == .wrongAddress ? "other:1" : list[index].address,
             state: state,
             controllers: peer == .otherList ? list.reversed() : list
         )
+        if [.empty, .enrolling].contains(state) { answer.process = "\(index) \(peer)" }
+        answer.objection = peer == .objecting ? "no" : nil
+        return answer
     }
 
     @Test(
         "only the first address founds, and only if all are empty; otherwise a controller joins the newest leader or waits",
         arguments: [1, 3, 5]
     )
-    func allAnswers(size: Int) {
+    func allAnswers(size: Int) throws {
         let list = (1...UInt64(size)).map { ClusterController(id: $0, addresses: "host\($0):1") }
         let combinations = list.reduce([[Peer]()]) { all, _ in
             all.flatMap { start in Peer.allCases.map { start + [$0] } }
         }
+        let selves = try list.indices.map { try #require(self.answer(.empty, at: $0, in: list)) }
         for peers in combinations {
             var answers: [String: Enrolment.Answer] = [:]
             for index in list.indices { answers[list[index].address] = self.answer(peers[index], at: index, in: list) }
             for own in Set([0, size - 1]) {
-                let hasTwin = [.follower, .leader, .foreignFollower].contains(peers[own])
-                let mayFound = own == 0 && !hasTwin && peers.dropFirst().allSatisfy { $0 == .empty }
+                let hasTwin = ![.silent, .empty, .wrongAddress].contains(peers[own])
+                let mayFound = own == 0 && peers.allSatisfy { $0 == .empty }
                 let leader = hasTwin || peers.contains(.foreignFollower) ? nil : peers.lastIndex(of: .leader)
                 let isRight =
-                    switch Enrolment.step(of: list[own], in: list, answers: answers, problems: [:]) {
+                    switch Enrolment.step(of: selves[own], hasBackup: false, answers: answers, problems: [:]) {
                     case .found: mayFound
                     case .join(let address, let request):
                         address == leader.map { list[$0].address } && request.replacedID == list[own].id
@@ -53,6 +57,29 @@ import Testing
                 return
             }
         }
+    }
+
+    @Test("a new secret founds only its own list, and a secret without a list only restores", arguments: [true, false])
+    func founders(fromBackup: Bool) throws {
+        func mayFound(_ addresses: [Substring], founders: [String]?) throws -> Bool {
+            let text = try ClusterSecret(administratorToken: "token", founders: founders).text()
+            let secret = try JSONDecoder().decode(ClusterSecret.self, from: Data(text.utf8))
+            let list = addresses.map { ClusterController(id: 1, addresses: $0) }
+            return secret.objection(toFounding: list, fromBackup: fromBackup) == nil
+        }
+        #expect(try mayFound(["c:1", "b:1", "a:1"], founders: ["a:1", "b:1", "c:1"]))
+        #expect(try !mayFound(["a:1"], founders: ["a:1", "b:1", "c:1"]))
+        #expect(try mayFound(["a:1"], founders: nil) == fromBackup)
+    }
+
+    @Test("an empty controller does not join a release with which it could not exchange messages")
+    func otherRelease() throws {
+        let list = (1...3).map { ClusterController(id: $0, addresses: "host\($0):1") }
+        let own = try #require(self.answer(.empty, at: 0, in: list))
+        var leader = try #require(self.answer(.leader, at: 1, in: list))
+        leader.protocols = 9...9
+        let step = Enrolment.step(of: own, hasBackup: false, answers: [leader.address: leader], problems: [:])
+        #expect("\(step)".contains("upgrade the older"))
     }
 
     @Test("each founding gets a new cluster id, and the certificate of a member does not prove the secret")

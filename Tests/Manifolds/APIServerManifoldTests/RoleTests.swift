@@ -60,13 +60,10 @@ import Testing
         #expect(self.leases.operations.isEmpty)
     }
 
-    @Test("a join token permits nothing except joining")
-    func joinToken() async throws {
-        let session = self.agent.session()
-        let welcome = try await session.logIn("user-join-4", self.agent.setAccount("user-join-4", .user))
-        #expect(welcome["facades"]?.array?.map { $0["name"] } == ["Join"])
-        let claim: JSONValue = ["leases": [["lease": "db", "holder": "join-4", "duration-ms": 5_000]]]
-        #expect(await failure { try await session.lease("Claim", claim) }?.code == "unauthorized access")
+    @Test("an unused join token of release 0.8 cannot log in")
+    func joinToken() {
+        let token = self.agent.setAccount("user-join-4", .user)
+        #expect(self.agent.services.accounts.current.accounts(token: token).isEmpty)
     }
 
     /// The method, the item, and the lowest role that may call it as `user-alice`.

@@ -22,21 +22,53 @@ extension TestCluster {
         try await run(program("holdfastd"), arguments).status
     }
 
-    /// Adds a controller with a join token and starts it. Returns the token.
-    @discardableResult
-    fileprivate func add(_ id: UInt64) async throws -> String {
-        let addresses = try (0..<2).map { _ in "127.0.0.1:\(try reservePort())" }.joined(separator: ",")
-        let token = try await self.succeed("cluster", "add", addresses)
-        try await self.succeed("cluster", "join", token, "--directory", "\(self.directory)/\(id)")
-        self.controllers.append(ClusterController(id: id, addresses: addresses[...]))
+    /// Starts an empty controller in the folder `id`, with the secret of the running controller `member`.
+    fileprivate func startEmpty(
+        _ id: UInt64,
+        at entry: ClusterController,
+        secretOf member: UInt64,
+        settings: [String: Any] = [:],
+        executable: URL = program("holdfastd")
+    ) async throws {
+        let folder = URL(filePath: "\(self.directory)/\(id)")
+        let secret = try await run(
+            program("holdfastd"),
+            ["secret", "show", "--config", "\(self.directory)/\(member)/holdfastd.json"]
+        )
+        try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
+        try Data(secret.output.utf8).write(to: folder.appending(path: "secret.json"))
+        try Data(entry.configuration().utf8).write(to: folder.appending(path: "holdfastd.json"))
+        let others = self.controllers.filter { $0.address != entry.address }
+        let list = (others + [entry]).map { "\($0.address),\($0.peerAddress ?? "")" }
+        try self.configure(id, ["controllers": list, "address": entry.address, "cluster-secret": "secret.json"])
+        try self.configure(id, settings)
         try self.useLongTimeouts(id)
-        try self.start(id)
-        return token
+        try self.start(id, executable: executable)
+    }
+
+    /// Lets a controller join, by default at a new address. The cluster must give it this id.
+    fileprivate func add(_ id: UInt64, inPlaceOf old: UInt64? = nil) async throws {
+        var entry =
+            try self.controllers.first { $0.id == old }
+            ?? ClusterController(id: id, addresses: Self.newAddresses()[...])
+        entry.id = id
+        self.controllers.removeAll { $0.id == old }
+        try await self.startEmpty(id, at: entry, secretOf: #require(self.controllers.last).id)
+        self.controllers.append(entry)
+        try await self.waitForLog(of: id, "joined the cluster")
+    }
+
+    fileprivate static func newAddresses() throws -> String {
+        try (0..<2).map { _ in "127.0.0.1:\(try reservePort())" }.joined(separator: ",")
+    }
+
+    fileprivate func waitForLog(of id: UInt64, _ text: String) async throws {
+        try await eventually("controller \(id) logs '\(text)'") { self.log(id).contains(text) }
     }
 
     /// Removes a running controller, which must then stop by itself.
     fileprivate func remove(_ id: UInt64) async throws {
-        try await self.succeed("cluster", "remove", "\(id)")
+        try await self.succeed("cluster", "remove", #require(self.controllers.first { $0.id == id }).address)
         #expect(try await self.waitForEnd(id) == EX_CONFIG && self.log(id).contains("not a member"))
         #expect(!self.log(id).contains("agent-failed"))
     }
@@ -166,22 +198,13 @@ extension TestCluster {
     func replaceAndMove() async throws {
         let cluster = try TestCluster()
         try await cluster.whileHolding {
-            #expect(try await cluster.holdfast("cluster", "replace", "2").errors.contains("is running"))
+            #expect(try await cluster.holdfast("cluster", "replace", "2").errors.contains("with the secret"))
             try await cluster.kill9(2)
             try FileManager.default.removeItem(atPath: cluster.dataDirectory(2))
             try cluster.start(2)
-            try await eventually("the controller names the command") {
-                cluster.log(2).contains("holdfast cluster replace")
-            }
+            try await cluster.waitForLog(of: 2, "cluster-secret")
             try await cluster.kill9(2)
-            #expect(
-                try await cluster.holdfast("cluster", "replace", "2", "--address", cluster.controllers[0].address)
-                    .errors
-                    .contains("already has")
-            )
-            try await cluster.succeed("cluster", "replace", "2", "--directory", "\(cluster.directory)/4")
-            try cluster.useLongTimeouts(4)
-            try cluster.start(4)
+            try await cluster.add(4, inPlaceOf: 2)
             var ids: [Int64] = [1, 3, 4]
             for new in 5...7 as ClosedRange<Int64> {
                 try await cluster.waitForVoters(ids)
@@ -194,17 +217,12 @@ extension TestCluster {
     }
 
     @Test(
-        "a cluster grows from one controller to three and five and shrinks to three, and a join token works only once"
+        "a cluster grows from one controller to three and five and shrinks to three"
     )
     func growAndShrink() async throws {
         let cluster = try TestCluster(size: 1)
         try await cluster.whileHolding {
-            let token = try await cluster.add(2)
-            #expect(
-                try await cluster.holdfast("cluster", "join", token, "--directory", "\(cluster.directory)/again").errors
-                    .contains("already used")
-            )
-            try await cluster.add(3)
+            for id in [2, 3] as [UInt64] { try await cluster.add(id) }
             try await cluster.waitForVoters([1, 2, 3])
             for id in [4, 5] as [UInt64] { try await cluster.add(id) }
             try await cluster.waitForVoters([1, 2, 3, 4, 5])
@@ -226,6 +244,21 @@ extension TestCluster {
             try cluster.start(2)
             try await cluster.waitForVoters([2, 3, 4])
         }
+    }
+
+    @Test("an empty copy of a stopped controller is refused, because the address does not lead to it")
+    func strayCopy() async throws {
+        let cluster = try TestCluster()
+        try await cluster.leader()
+        _ = try await cluster.terminate(2)
+        let elsewhere = ClusterController(id: 4, addresses: try TestCluster.newAddresses()[...])
+        let settings = ["listen": elsewhere.address, "peer-listen": elsewhere.peerAddress ?? ""]
+        try await cluster.startEmpty(4, at: cluster.controllers[1], secretOf: 1, settings: settings)
+        try await cluster.waitForLog(of: 4, "the leader cannot reach it")
+        try cluster.configure(2, ["controllers": [elsewhere.address], "address": elsewhere.address])
+        try cluster.start(2)
+        try await cluster.waitForVoters([1, 2, 3])
+        #expect(cluster.log(2).contains("but the cluster knows it as \(cluster.controllers[1].address)"))
     }
 
     @Test(
@@ -414,6 +447,60 @@ extension TestCluster {
                     try await cluster.waitForVoters([1, 2, 3])
                 }
             }
+        }
+    }
+
+    @Test(
+        "a cluster from join tokens refuses an unused one after the upgrade, and replaces a disk with the secret",
+        .enabled(if: Self.previous != nil, "run make test-upgrade")
+    )
+    func upgradeFromJoinTokens() async throws {
+        let previous = try #require(Self.previous)
+        guard try await run(previous, ["--version"]).output.hasPrefix("0.8.") else { return }
+        let cluster = try TestCluster(size: 1, start: false)
+        try await cluster.bootstrapAgain(with: previous)
+        try cluster.start(1, executable: previous)
+        func oldCommand(_ arguments: String...) async throws -> String {
+            let command = previous.deletingLastPathComponent().appending(path: "holdfast")
+            let result = try await run(command, arguments, environment: ["HOLDFAST_CONFIG": cluster.clientFile])
+            try #require(result.status == 0, "\(result.errors)")
+            return result.output.trimmingCharacters(in: .newlines)
+        }
+        try await cluster.whileHolding {
+            for id in [2, 3] as [UInt64] {
+                let addresses = try TestCluster.newAddresses()
+                let token = try await oldCommand("cluster", "add", addresses)
+                _ = try await oldCommand("cluster", "join", token, "--directory", "\(cluster.directory)/\(id)")
+                cluster.controllers.append(ClusterController(id: id, addresses: addresses[...]))
+                try cluster.useLongTimeouts(id)
+                try cluster.start(id, executable: previous)
+            }
+            try await cluster.waitForVoters([1, 2, 3])
+            let unused = try await oldCommand("cluster", "add", TestCluster.newAddresses())
+            for id in 1...3 as ClosedRange<UInt64> {
+                try await cluster.succeed("cluster", "can-stop", "\(id)")
+                #expect(try await cluster.terminate(id) == 0)
+                try cluster.start(id)
+            }
+            try await cluster.succeed("cluster", "can-stop", "2")
+            let joining = try LeaseClient(
+                JSONDecoder().decode(ClientConfiguration.self, from: #require(Data(base64Encoded: unused)))
+            )
+            let error = await #expect(throws: LeaseClientError.self) { try await joining.connection() }
+            #expect(error?.code == .unauthorized)
+            await joining.close()
+            try await cluster.succeed("cluster", "remove", "4")
+
+            try cluster.configure(1, ["limits": ["failed-logins": 3]])
+            cluster.reload(1)
+            try await cluster.waitForLog(of: 1, "failed-logins was removed")
+
+            try await cluster.kill9(2)
+            try await cluster.startEmpty(5, at: cluster.controllers[1], secretOf: 3, executable: previous)
+            try await cluster.waitForLog(of: 5, "upgrade it")
+            try await cluster.kill9(5)
+            try await cluster.add(5, inPlaceOf: 2)
+            try await cluster.waitForVoters([1, 3, 5])
         }
     }
 
