@@ -62,6 +62,40 @@ import Testing
         scene.state.removeEndedCandidacies()
         #expect(scene.state.usage(of: "alice", in: ["model"]).leases == 2)
     }
+
+    private static func rotation(keeping milliseconds: UInt64) -> LeaseCommand {
+        .rotateToken("a", to: Self.user, oldHash: "11", milliseconds: milliseconds, version: 0)
+    }
+
+    @Test("an old token survives a snapshot and a change of models, and ends after its time")
+    func oldToken() throws {
+        var scene = Scene()
+        #expect(scene.apply(Self.rotation(keeping: 5_000)) == .accountChanged)
+        scene.apply(.changeAccount("a", to: .active(.user, tokenHash: "00", models: [0, 1]), version: 1))
+        scene.state = try LeaseState(decoding: scene.state.encodedSnapshot())
+        scene.tick(5_000)
+        #expect(scene.state.accounts.oldTokens["a"]?.hash == "11")
+        #expect(scene.state.restored(tokensAbove: FencingToken(0)).accounts.oldTokens.isEmpty)
+        scene.tick(6_000)
+        #expect(scene.state.accounts.oldTokens.isEmpty && scene.state.accounts.version == 3)
+    }
+
+    @Test(
+        "a removal or a plain rotation ends the old token at once",
+        arguments: [nil, StoredAccount.active(.user, tokenHash: "22", models: [0])]
+    )
+    func endedOldToken(account: StoredAccount?) {
+        var scene = Scene()
+        scene.apply(Self.rotation(keeping: 5_000))
+        scene.apply(.changeAccount("a", to: account, version: 1))
+        #expect(scene.state.accounts.oldTokens.isEmpty)
+    }
+
+    @Test("an old token can stay valid for a day", arguments: [0, 1] as [UInt64])
+    func longestOldToken(excess: UInt64) {
+        var scene = Scene()
+        #expect((scene.apply(Self.rotation(keeping: 86_400_000 + excess)) == .accountChanged) == (excess == 0))
+    }
 }
 
 @Suite struct SortedSlotsTests {
@@ -123,39 +157,5 @@ import Testing
         for position in [positions[0], insert()] {
             #expect(texts.withTexts(at: position) { name, _ in Array(name) } == name)
         }
-    }
-
-    private static func rotation(keeping milliseconds: UInt64) -> LeaseCommand {
-        .rotateToken("a", to: Self.user, oldHash: "11", milliseconds: milliseconds, version: 0)
-    }
-
-    @Test("an old token survives a snapshot and a change of models, and ends after its time")
-    func oldToken() throws {
-        var scene = Scene()
-        #expect(scene.apply(Self.rotation(keeping: 5_000)) == .accountChanged)
-        scene.apply(.changeAccount("a", to: .active(.user, tokenHash: "00", models: [0, 1]), version: 1))
-        scene.state = try LeaseState(decoding: scene.state.encodedSnapshot())
-        scene.tick(5_000)
-        #expect(scene.state.accounts.oldTokens["a"]?.hash == "11")
-        #expect(scene.state.restored(tokensAbove: FencingToken(0)).accounts.oldTokens.isEmpty)
-        scene.tick(6_000)
-        #expect(scene.state.accounts.oldTokens.isEmpty && scene.state.accounts.version == 3)
-    }
-
-    @Test(
-        "a removal or a plain rotation ends the old token at once",
-        arguments: [nil, StoredAccount.active(.user, tokenHash: "22", models: [0])]
-    )
-    func endedOldToken(account: StoredAccount?) {
-        var scene = Scene()
-        scene.apply(Self.rotation(keeping: 5_000))
-        scene.apply(.changeAccount("a", to: account, version: 1))
-        #expect(scene.state.accounts.oldTokens.isEmpty)
-    }
-
-    @Test("an old token can stay valid for a day", arguments: [0, 1] as [UInt64])
-    func longestOldToken(excess: UInt64) {
-        var scene = Scene()
-        #expect((scene.apply(Self.rotation(keeping: 86_400_000 + excess)) == .accountChanged) == (excess == 0))
     }
 }

@@ -99,7 +99,7 @@ import Testing
     @Test("unknown versions, kinds and flags cause different errors")
     func unknown() {
         var bytes = LeaseBatch(clock: at(1), operations: [Self.operations[3]]).encoded()
-        for version: UInt8 in [0, 7, 9] {
+        for version: UInt8 in [0, 7, 10] {
             bytes[2] = version
             #expect(Self.code { () throws(LeaseCodecError) in try LeaseBatch(decoding: bytes) } == .unknownVersion)
         }
@@ -192,7 +192,7 @@ import Testing
 
     @Test("errors describe the problem, its position and a remedy")
     func description() throws {
-        let error = try #require(throws: LeaseCodecError.self) { try LeaseBatch(decoding: [0x4c, 0x42, 9]) }
+        let error = try #require(throws: LeaseCodecError.self) { try LeaseBatch(decoding: [0x4c, 0x42, 10]) }
         #expect(
             "\(error)"
                 == "invalid lease data: unknown-version at byte 3 (batch); another release wrote it; upgrade this "

@@ -53,11 +53,17 @@ import Testing
 
     /// A log entry of version 9, with `newBatch`.
     private static let newEntry = """
-        aaaa
+        4c4209e8070064040200000000000000010000000000000088270001056c65617365056d6f64656c0264620178882702000000000000
+        00020000000000000088270002056c65617365056d6f64656c0264620179882700000200000000000000030000000000000088270004
+        056c65617365056d6f64656c02646201017800020000000000000004000000000000008827000a016101047573657202303001000231
+        310700
         """
     /// A snapshot of version 8, with the state after that entry.
     private static let newSnapshot = """
-        bbbb
+        48464c5308e8070201056c65617365056d6f64656c0100026462017902f02e4000000000000401e3e1f3104987eed801000000000000
+        00db01b6d883490132b7e5607c0134987243d92e8eb0754ec40615e30400000000000000787e62b40301056c65617365056d6f64656c
+        0264620178010004056c65617365056d6f64656c0264620178010001056c65617365056d6f64656c0264620179020001010161010475
+        736572023030010000010161023131ef07000000000000000000adfa80abc52a2369
         """
 
     /// Leaves an unconfirmed grant and an old token.
@@ -82,10 +88,6 @@ import Testing
 
     @Test("an entry of version 9 and its snapshot can be read, and an entry of version 8 cannot contain a rotation")
     func newVersions() throws {
-        do {
-            var s = LeaseState(); _ = s.apply(Self.newBatch);
-            print("BYTES", Self.newBatch.encoded(), s.encodedSnapshot())
-        }  // TEMP
         var (state, entry) = (LeaseState(), Self.bytes(Self.newEntry))
         try #require(try LeaseBatch(decoding: entry) == Self.newBatch)
         _ = state.apply(Self.newBatch)

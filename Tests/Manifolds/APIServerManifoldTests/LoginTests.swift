@@ -167,4 +167,34 @@ import Testing
             await failure { try await agent.session().logIn("user-admin", agent.token) }?.code == "try again"
         )
     }
+
+    @Test("after a rotation that keeps the old token, both tokens work, and only the old one's clients end with it")
+    func oldToken() async throws {
+        let agent = try TestServices()
+        let (before, old, new) = (try await agent.loggedIn(), agent.session(), agent.session())
+        let rotation = LeaseCommand.rotateToken(
+            "user-admin",
+            to: .active(.admin, tokenHash: Account.hash(of: "new"), models: [0]),
+            oldHash: Account.hash(of: agent.token),
+            milliseconds: 500,
+            version: 0
+        )
+        var state = LeaseState()
+        _ = state.apply(
+            LeaseBatch(
+                clock: .zero,
+                operations: [.init(id: .random(), notAfter: GlobalTime(milliseconds: 1), command: rotation)]
+            )
+        )
+        agent.services.accounts.update(state.accounts)
+        _ = try await before.call("Pinger", 1, "Ping", [:])
+        _ = try await old.logIn("user-admin", agent.token)
+        _ = try await new.logIn("user-admin", "new")
+
+        _ = state.apply(LeaseBatch(clock: GlobalTime(milliseconds: 1_000), operations: []))
+        agent.services.accounts.update(state.accounts)
+        for session in [before, old] { #expect(await session.closed.first { _ in true }?.contains("revoked") == true) }
+        _ = try await new.call("Pinger", 1, "Ping", [:])
+        #expect(agent.services.accounts.current.accounts(token: agent.token).isEmpty)
+    }
 }
