@@ -29,8 +29,8 @@ package struct EnrolmentHandler: RPCHandler {
         self.admit = { request in
             guard try await !NIOThreadPool.singleton.runIfActive(canFoundAlone) else {
                 throw RPCFailure.refused(
-                    "the leader's secret can still found a cluster of one controller: "
-                        + "replace that file with the output of 'holdfastd secret show'"
+                    "the leader can still found a cluster of one controller: "
+                        + "replace its secret with the output of 'holdfastd secret show', and run it without \"restore-from\""
                 )
             }
             return try await services.admit(request)

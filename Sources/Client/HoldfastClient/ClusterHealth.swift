@@ -10,7 +10,9 @@ extension [ControllerStatus] {
         guard let leader = self.leader else {
             return "no leader answers: start a majority of the controllers, and check the network"
         }
-        guard !self.contains(where: { $0.canServe && $0.role != "standby" }) else { return nil }
+        // Without the leader's reports, its followers do not know that it is broken.
+        let informed = leader.missingLinks == nil ? [leader] : self
+        guard !informed.contains(where: { $0.canServe && $0.role != "standby" }) else { return nil }
         let cause = leader.problem ?? "it is not ready"
         return "the cluster cannot grant leases: repair the leader \(leader.address), because \(cause)"
     }

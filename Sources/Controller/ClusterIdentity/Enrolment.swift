@@ -94,6 +94,10 @@ package enum Enrolment {
                     + "If their data is lost, see 'Restore a backup' in containers.md"
             )
         }
+        // A leader of release 0.8 does not verify the address, so this controller must have reached itself there.
+        guard leader.protocols != nil || answers[own.address]?.process == own.process else {
+            return .wait(reason: "\(own.address) does not lead to this controller: check \"address\" and DNS")
+        }
         let former = leader.controllers.first { $0.address == own.address }
         let request = Request(cluster: cluster, controller: entry, replacedID: former?.id, process: own.process)
         return .join(leader: leader.address, request)

@@ -47,7 +47,7 @@ extension ControllerConfiguration {
         if let problem = self.clusterSecret.flatMap({ self.problem(withSecretAt: $0.path) }) {
             warnings.append("if this controller loses its data, it may be unable to join again: \(problem)")
         }
-        if self.secretCanFound {
+        if self.restoreFrom == nil, self.secretCanFound {
             warnings.append(
                 "if all controllers lose their data, their secret founds a second cluster: "
                     + "replace it with the output of 'holdfastd secret show'"
@@ -56,10 +56,10 @@ extension ControllerConfiguration {
         return warnings
     }
 
-    /// Whether the file `cluster-secret` can found an empty cluster with these settings. Blocks the calling thread.
+    /// Whether the file `cluster-secret` can found or restore a cluster with these settings. Blocks the calling thread.
     var secretCanFound: Bool {
         guard let file = self.clusterSecret, let secret = try? ClusterSecret(path: file.path) else { return false }
-        return secret.objection(toFounding: self.controllers, fromBackup: false) == nil
+        return secret.objection(toFounding: self.controllers, fromBackup: self.restoreFrom != nil) == nil
     }
 
     /// Returns the problem and its remedy if the file is not a secret with this controller's authority.

@@ -11,10 +11,12 @@ import Testing
         return status
     }
 
-    @Test("a cluster works as long as one voter can serve")
+    @Test("a cluster works as long as one voter can serve, and gets the leader's reports")
     func serving() {
         var statuses = self.healthy
         (statuses[0].canServe, statuses[1].canServe) = (false, false)
+        #expect(statuses.failure != nil)
+        statuses[0].missingLinks = [:]
         #expect(statuses.failure == nil)
         statuses[2].role = "standby"
         #expect(statuses.failure?.contains("cannot grant leases") == true)

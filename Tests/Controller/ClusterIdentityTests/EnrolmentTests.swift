@@ -72,7 +72,7 @@ import Testing
         #expect(try mayFound(["a:1"], founders: nil) == fromBackup)
     }
 
-    @Test("an empty controller does not join a release with which it could not exchange messages")
+    @Test("an empty controller does not join a release that is incompatible, or that would not verify its address")
     func otherRelease() throws {
         let list = (1...3).map { ClusterController(id: $0, addresses: "host\($0):1") }
         let own = try #require(self.answer(.empty, at: 0, in: list))
@@ -80,6 +80,9 @@ import Testing
         leader.protocols = 9...9
         let step = Enrolment.step(of: own, hasBackup: false, answers: [leader.address: leader], problems: [:])
         #expect("\(step)".contains("upgrade the older"))
+        leader.protocols = nil
+        let unverified = Enrolment.step(of: own, hasBackup: false, answers: [leader.address: leader], problems: [:])
+        #expect("\(unverified)".contains("does not lead to this controller"))
     }
 
     @Test("each founding gets a new cluster id, and the certificate of a member does not prove the secret")

@@ -91,10 +91,11 @@ import Testing
         #expect(scene.state.accounts.oldTokens.isEmpty)
     }
 
-    @Test("an old token can stay valid for a day", arguments: [0, 1] as [UInt64])
-    func longestOldToken(excess: UInt64) {
+    @Test("the longest time for an old token does not overflow")
+    func longestOldToken() {
         var scene = Scene()
-        #expect((scene.apply(Self.rotation(keeping: 86_400_000 + excess)) == .accountChanged) == (excess == 0))
+        scene.apply(Self.rotation(keeping: .max), clock: 1_000)
+        #expect(scene.state.accounts.oldTokens["a"]?.end == .max)
     }
 }
 

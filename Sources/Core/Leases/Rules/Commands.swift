@@ -148,8 +148,6 @@ extension LeaseCommand {
         case .revoke(_, let holder, _): return holder.flatMap(LeaseLimits.violation(of:))
         case .pin(_, let entity), .unpin(_, let entity?): return LeaseLimits.violation(of: entity, as: "entity")
         case .unpin(_, entity: nil), .resolve: return nil
-        case .rotateToken(_, _, _, let milliseconds, _) where milliseconds > LeaseLimits.longest:
-            return "the old token can stay valid for at most \(LeaseLimits.longest) ms"
         case .changeAccount(let name, _, _), .rotateToken(let name, _, _, _, _), .changeModel(let name, _, _):
             return AccountTable.isValid(name: name)
                 ? nil : "the name must have 1 to \(LeaseLimits.nameBytes) ASCII characters"
