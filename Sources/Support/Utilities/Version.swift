@@ -1,2 +1,2 @@
 /// The version of the programs and of the Debian package.
-package let programVersion = "0.8.0"
+package let programVersion = "0.9.0"
