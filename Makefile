@@ -155,7 +155,7 @@ test-processes: build-tests
 	@Tests/Programs/Stacks/install-uv
 	/usr/bin/python3 -B Tests/Programs/Stacks/spellings.py .build/debug
 	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --procedures
-	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --manifest compose --ipv6 --rounds 3
+	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --manifest compose --ipv6 --rounds 5
 	@Scripts/test-setup
 	@Packaging/monitoring/test-alerts
 	@Tests/Programs/JujuClient/install

@@ -23,7 +23,8 @@ extension [ControllerStatus] {
         guard clusters.count > 1 else { return nil }
         let groups = clusters.values.map { $0.map(\.address).joined(separator: " and ") }.sorted()
         return "the addresses lead to \(clusters.count) different clusters (\(groups.joined(separator: "; "))), "
-            + "so a lease can have several holders: stop all clusters but one, and empty their data directories"
+            + "so a lease can have several holders: keep the cluster that your holders use. Stop the other controllers, "
+            + "and empty only their data directories"
     }
 
     /// The alarms of the cluster, or nil if no controller has reported them.

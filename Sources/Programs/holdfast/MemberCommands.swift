@@ -174,6 +174,7 @@ struct CanStop: ClusterCommand {
                 // Fail at once if the token or the certificate is wrong.
                 do { _ = try await client.connection() } catch let error as LeaseClientError where error.isTransient {}
             }
+            if let conflict = statuses.clusterConflict { throw CommandError(conflict) }
             // Look the name up each time, because a controller gets a new id when it replaces its disk.
             let hasAnswers = statuses.contains(where: \.isReachable)
             let id = try UInt64(self.controller) ?? (hasAnswers ? statuses.member(self.controller).id : nil)
@@ -213,11 +214,13 @@ extension LeaseClient {
         }
     }
 
-    /// Returns the id of the controller with this id, address or host name. Waits for a leader, who knows the current ids.
+    /// Returns the id of the controller with this id, address or host name. Waits for a leader, which has the current ids.
     fileprivate func controllerID(_ name: String) async throws -> UInt64 {
-        if let id = UInt64(name) { return id }
         try await self.waitForLeader()
-        return try await self.controllerStatuses().member(name).id
+        let statuses = await self.controllerStatuses()
+        // Each cluster has its own ids, so even a number is ambiguous.
+        if let conflict = statuses.clusterConflict { throw CommandError(conflict) }
+        return try UInt64(name) ?? statuses.member(name).id
     }
 
     fileprivate static let memberChangeTimeout = Duration.seconds(20)
