@@ -75,7 +75,8 @@ class Cluster:
         cleanup.callback(self.keep_logs)
         ports = [cleanup.enter_context(reserved_port()) for _ in range(6)]
         self.ports, self.peer_ports = ports[:3], ports[3:]
-        members = [f"--controller={n + 1}={host}:{ports[n]},{host}:{ports[n + 3]}" for n, host in enumerate(hosts)]
+        self.addresses = [f"{host}:{ports[n]},{host}:{ports[n + 3]}" for n, host in enumerate(hosts)]
+        members = [f"--controller={id}={addresses}" for id, addresses in enumerate(self.addresses, 1)]
         # With fault injection, the cluster begins at a global time of days.
         subprocess.run(["holdfastd", "bootstrap", "--directory", folder, "--fault-injection", *members, *options], check=True, capture_output=True)
         self.configuration = json.loads((folder / "client.json").read_text())
@@ -104,6 +105,20 @@ class Cluster:
             process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **options)
         self.cleanup.callback(self.cleanup.enter_context(process).kill)
         return process
+
+    def add(self, host="127.0.0.1", **options):
+        """Starts an empty controller, which joins with the secret. Returns its port for clients when it has joined."""
+        port, peer_port = (self.cleanup.enter_context(reserved_port()) for _ in range(2))
+        self.addresses.append(f"{host}:{port},{host}:{peer_port}")
+        folder = self.folder / f"new-{port}"
+        folder.mkdir(0o700)
+        (folder / "secret.json").write_bytes(subprocess.check_output(["holdfastd", "secret", "show", "--config", self.folder / "3/holdfastd.json"]))
+        settings = {"controllers": self.addresses, "address": f"{host}:{port}", "listen": f"{host}:{port}", "peer-listen": f"{host}:{peer_port}",
+                    "cluster-secret": "secret.json", "data-directory": "data"}
+        (folder / "holdfastd.json").write_text(json.dumps(settings))
+        self.spawn("holdfastd", "run", "--config", folder / "holdfastd.json", **options)
+        wait_for("the new controller has joined", (folder / "data/identity").exists)
+        return port
 
     def start(self, id, *wrapper, **options):
         self.controllers[id - 1] = self.spawn(*wrapper, "holdfastd", "run", "--config", self.folder / f"{id}/holdfastd.json", **options)

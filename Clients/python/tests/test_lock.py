@@ -138,7 +138,7 @@ def test_claims_share_calls_and_a_forbidden_one_fails_alone(client, name, monkey
 
 def test_the_client_learns_the_other_members_after_a_change(cluster, network, name):
     with contextlib.closing(holdfast.Client(network.file)) as client:
-        cluster.admin("cluster", "add", "127.0.0.1:1")
+        cluster.add()
         wait_for("the members", lambda: client.elect(name, repr) and client._state.controllers._members)
         network.set("reset")
         client._state._loop.call_soon_threadsafe(client._state.controllers.disconnect)
