@@ -49,6 +49,15 @@ package enum StopCheck: Equatable {
     }
 }
 
+extension [ControllerStatus] {
+    /// Describes the problem if the cluster has fewer than three members, although the client has three or more addresses.
+    package func missingFounders(of addresses: [String]) -> String? {
+        let members = self.map(\.memberIDs.count).max() ?? 0
+        guard addresses.count >= 3, (1...2).contains(members) else { return nil }
+        return "only \(members) of the \(addresses.count) controllers in the client's file have joined"
+    }
+}
+
 extension ControllerStatus {
     fileprivate var isReady: Bool {
         self.isReachable && ["leader", "follower"].contains(self.role) && self.isCaughtUp

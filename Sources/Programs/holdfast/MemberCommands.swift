@@ -175,10 +175,12 @@ struct CanStop: ClusterCommand {
                 do { _ = try await client.connection() } catch let error as LeaseClientError where error.isTransient {}
             }
             if let conflict = statuses.clusterConflict { throw CommandError(conflict) }
+            // The controllers of a new cluster join one by one.
+            let missing = statuses.missingFounders(of: client.configuration.controllers)
             // Look the name up each time, because a controller gets a new id when it replaces its disk.
-            let hasAnswers = statuses.contains(where: \.isReachable)
-            let id = try UInt64(self.controller) ?? (hasAnswers ? statuses.member(self.controller).id : nil)
-            let check = StopCheck(stopping: id ?? 0, in: statuses)
+            let canLookUp = missing == nil && statuses.contains(where: \.isReachable)
+            let id = try UInt64(self.controller) ?? (canLookUp ? statuses.member(self.controller).id : nil)
+            let check = missing.map(StopCheck.notYet) ?? StopCheck(stopping: id ?? 0, in: statuses)
             // Only a controller that has answered itself has an applied index.
             let isIndirect = statuses.contains { $0.isReachable && $0.appliedIndex == nil }
             if period.isComplete(after: check, isIndirect: isIndirect, requested: start, now: .sinceBoot()) {
