@@ -62,7 +62,7 @@ let forQuickStart: [LinkerSetting] = [
     .unsafeFlags(
         [
             "-static-stdlib", "-l_FoundationCShims", "-l_FoundationCollections", "-use-ld=lld", "-Xlinker",
-            "--no-export-dynamic",
+            "--no-export-dynamic", "-Xlinker", "-znow",
         ],
         .when(configuration: .release)
     )
@@ -383,20 +383,17 @@ let package = Package(
             ],
             linking: forPlugins
         ),
-        executable(
-            "Sources/Programs/holdfast",
+        library(
+            "Sources/Programs/HoldfastCommand",
             [
                 "HoldfastAPIMessages", "HoldfastAgentCommands", "HoldfastCommandLineSupport", "HoldfastCProcess",
                 "HoldfastClient", "HoldfastProcesses", "HoldfastJSON", "HoldfastRPC",
                 "HoldfastSystemd", argumentParser, nioCore, nioPosix,
-            ],
-            linking: forQuickStart
+            ]
         ),
-        executable(
-            "Sources/Programs/holdfast-agent",
-            ["DependencyEngine", "EngineAgent", "HoldfastLeadership"],
-            linking: forQuickStart
-        ),
+        library("Sources/Programs/HoldfastStackAgent", ["DependencyEngine", "EngineAgent", "HoldfastLeadership"]),
+        executable("Sources/Programs/holdfast", ["HoldfastCommand"], linking: forQuickStart),
+        executable("Sources/Programs/holdfast-agent", ["HoldfastStackAgent"], linking: forQuickStart),
         library("Sources/Programs/ClusterPrograms", ["holdfastd", "holdfast", "holdfast-agent"]),
 
         // Tools
@@ -564,6 +561,26 @@ let package = Package(
     ],
     swiftLanguageModes: [.v6]
 )
+
+// MARK: The static program
+
+// `make image` adds this program. It needs the static libraries of glibc, libstdc++ and libyaml, which not every system has.
+if Context.environment["HOLDFAST_STATIC"] == "1" {
+    let clangFlags = [
+        "-static-pie", "-Wno-unused-command-line-argument",
+        "-Wl,--wrap=dlopen,--build-id=sha1,--icf=safe,-z,pack-relative-relocs",
+    ]
+    package.targets += [
+        .target(name: "HoldfastCStatic", path: "Sources/Programs/CStatic"),
+        executable(
+            "Sources/Programs/holdfast-static",
+            ["HoldfastCommand", "HoldfastCStatic", "HoldfastStackAgent"],
+            linking: forQuickStart + [
+                .unsafeFlags(clangFlags.flatMap { ["-Xclang-linker", $0] })
+            ]
+        ),
+    ]
+}
 
 // MARK: Selected tests
 

@@ -173,12 +173,15 @@ extension JournalEntry {
     }
 }
 
+let missingLibraryRemedy =
+    "install libsystemd, which is in Debian's package libsystemd0. The static programs of the image cannot load it, so use a package or the archive"
+
 /// Returns the result of a call to libsystemd, or throws if it is negative.
 @discardableResult
 private func check(_ result: Int32, remedy: String = "check it with 'journalctl --verify'") throws(SystemdError)
     -> Int32
 {
     guard result < 0 else { return result }
-    let remedy = result == -ELIBACC ? "install libsystemd, which is in Debian's package libsystemd0" : remedy
+    let remedy = result == -ELIBACC ? missingLibraryRemedy : remedy
     throw SystemdError("cannot read the journal (\(String(cString: strerror(-result)))): \(remedy)", code: -result)
 }

@@ -42,6 +42,9 @@ public struct ServiceNotifier: Sendable {
     /// Whether libsystemd can be loaded.
     package static var isAvailable: Bool { holdfast_sd_watchdog_enabled(0, nil) != -ELIBACC }
 
+    /// The warning for a process that has a `NOTIFY_SOCKET`, but cannot load libsystemd.
+    package static let unavailableWarning = "cannot send messages to NOTIFY_SOCKET: \(missingLibraryRemedy)"
+
     /// Creates a notifier for the socket in the environment variable `NOTIFY_SOCKET`.
     public init() {}
 

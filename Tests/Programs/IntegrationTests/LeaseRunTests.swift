@@ -162,6 +162,24 @@ import Testing
         }
     }
 
+    @Test("the status of a waiting run has a reason until the cluster has named the holder")
+    func statusOfStandby() async throws {
+        try await Shell.with { shell in
+            let other = try await shell.client.hold("db")
+            try await shell.expect(
+                """
+                (umask 077; sed -E 's/:[0-9]+"/:1"/g' "$HOLDFAST_CONFIG" >unreachable.json)
+                HOLDFAST_CONFIG=unreachable.json \(self.run) --quiet -- true &
+                trap 'kill $!' EXIT
+                await 'grep reason.*127.0.0.1:1 status'
+                cat "$HOLDFAST_CONFIG" >unreachable.json
+                await 'grep -v reason status | grep waiting'
+                """
+            )
+            await other.release()
+        }
+    }
+
     // MARK: Signals and terminals
 
     @Test("SIGUSR1, SIGUSR2 and SIGHUP reach only the first process, and SIGTERM ends all")

@@ -34,6 +34,9 @@ struct RunStatus: Encodable {
         case commandStatus = "command-status"
     }
 
+    /// Keeps the writes in order.
+    private static let queue = DispatchQueue(label: "status file")
+
     var state: State
     var leases: [Grant] = []
     var reason: String?
@@ -42,6 +45,16 @@ struct RunStatus: Encodable {
     /// Replaces a file atomically, or appends a line to a stream such as /dev/stderr. Does nothing if `path` is nil.
     func write(to path: String?) throws {
         guard let path else { return }
+        try Self.queue.sync { try self.writeNow(to: path) }
+    }
+
+    /// Does the same as `write`, but never blocks the caller, and ignores errors.
+    func writeInBackground(to path: String?) {
+        guard let path else { return }
+        Self.queue.async { try? self.writeNow(to: path) }
+    }
+
+    private func writeNow(to path: String) throws {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         var file = stat()

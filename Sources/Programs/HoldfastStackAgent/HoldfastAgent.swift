@@ -3,8 +3,11 @@ import EngineAgent
 import HoldfastLeadership
 import HoldfastUtilities
 
+/// The main function of `holdfast-agent`.
+@MainActor package func runHoldfastAgent() async { await HoldfastAgent.main() }
+
 /// Runs the programs of a stack. `docs/agents/holdfast-agent.md` is the guide.
-@main struct HoldfastAgent: StackAgent {
+struct HoldfastAgent: StackAgent {
     static let name = "holdfast-agent"
     static let version = programVersion
     static let pluginDirectory: String? = "/etc/holdfast-agent"

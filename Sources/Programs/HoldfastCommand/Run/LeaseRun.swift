@@ -207,7 +207,7 @@ struct LeaseRun: ClusterCommand {
     }
 
     func execute() async throws -> Int32 {
-        try RunStatus(state: .waiting).write(to: self.statusFile)
+        try RunStatus(state: .waiting, reason: "the cluster has not answered yet").write(to: self.statusFile)
         let termination = await self.outcome()
         Notices.flush()
         // End by the same signal. Only then does a shell stop its loop after Ctrl-C, and systemd report a clean stop.

@@ -7,8 +7,10 @@ import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
 
+/// The main function of `holdfast`.
+@MainActor package func runHoldfast() async { await Holdfast.main() }
+
 /// `holdfast` controls the leases and the workers of a cluster.
-@main
 struct Holdfast: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "holdfast",

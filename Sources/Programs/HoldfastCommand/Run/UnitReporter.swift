@@ -42,9 +42,7 @@ struct UnitReporter: Sendable {
     init?(startTime: Duration?, isProbed: Bool = false) {
         guard getenv("NOTIFY_SOCKET") != nil, Self.isMainProcess != false else { return nil }
         guard ServiceNotifier.isAvailable else {
-            Notices.print(
-                "cannot send messages to NOTIFY_SOCKET: install libsystemd, which is in Debian's package libsystemd0"
-            )
+            Notices.print(ServiceNotifier.unavailableWarning)
             return nil
         }
         self.startTime = startTime

@@ -15,6 +15,7 @@ struct RunClaims: Sendable {
     let hostProblem: @Sendable () -> String?
     let statusFile: String?
     private let lastReason = Locked<WaitReason?>(nil)
+    private let isWaiting = Locked(true)
 
     /// Reads whether earlier runs with the same holder have failed.
     func failureRecord(of lease: Lease) async throws -> FailureRecord? {
@@ -33,6 +34,7 @@ struct RunClaims: Sendable {
 
     /// Waits until this process holds all leases, or one of them if they are slots.
     func hold(_ leases: [Lease], areSlots: Bool, after penalty: FailurePenalty?) async throws -> [HeldLease] {
+        defer { self.isWaiting.withLock { $0 = false } }
         let check = HostCheck(problem: self.hostProblem) { self.report($0, for: leases[0]) }
         let candidacy = Candidacy(
             for: leases[0],
@@ -102,8 +104,15 @@ struct RunClaims: Sendable {
         let text =
             problem.map { "not competing for the lease \(lease): \($0)" } ?? "competing for the lease \(lease) again"
         self.unit?.waits(text, .unavailable(text))
-        try? RunStatus(state: .waiting, reason: problem).write(to: self.statusFile)
+        self.writeStatus(problem: problem)
         if !self.isQuiet { Notices.print(text) }
+    }
+
+    /// Writes the state `waiting` to the status file. Does nothing after the wait, so that a late report cannot replace `held`.
+    private func writeStatus(problem: String?) {
+        self.isWaiting.withLock { isWaiting in
+            if isWaiting { RunStatus(state: .waiting, reason: problem).writeInBackground(to: self.statusFile) }
+        }
     }
 
     /// Returns a function that tells the user why the run waits.
@@ -111,6 +120,7 @@ struct RunClaims: Sendable {
         { [waiting = self.deadline?.timeLeft] reason in
             guard waiting != .zero else { return }
             self.unit?.waits("waiting for \(description): \(reason)", reason)
+            self.writeStatus(problem: reason.hasHolder ? nil : "\(reason)")
             guard !self.isQuiet else { return }
             // Print only the first problem of an outage, because each controller can report a different one.
             let previous = self.lastReason.withLock { exchange(&$0, with: reason) }

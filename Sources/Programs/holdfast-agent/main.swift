@@ -1,0 +1,3 @@
+import HoldfastStackAgent
+
+await runHoldfastAgent()

@@ -1,0 +1,3 @@
+import HoldfastCommand
+
+await runHoldfast()
