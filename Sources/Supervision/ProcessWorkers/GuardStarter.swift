@@ -39,7 +39,23 @@ struct GuardStarter {
         let null = open("/dev/null", O_RDWR)
         for stream in STDIN_FILENO...STDERR_FILENO { dup2(null, stream) }
         self.requests = closeDescriptors(except: socket)
-        // The first use of a type fills caches of Swift's runtime. The guards share them if that happens before the fork.
+        Self.fillRuntimeCaches()
+    }
+
+    /// The first use of a type fills caches of Swift's runtime. The guards share that memory if this happens before the fork.
+    private static func fillRuntimeCaches() {
+        // No program has an empty name, so this runs a guard's code without starting anything.
+        let launch = Launch(
+            arguments: [[]],
+            environment: [:],
+            service: ServiceOptions(stopSignal: nil, signalsAll: false, stopTimeout: nil),
+            deadlines: nil,
+            usesNotifications: false,
+            isolation: .init()
+        )
+        var nowhere = MessageSocket(-1)
+        GuardedProgram.run(launch, supervisor: &nowhere)
+        _ = FileManager.default.currentDirectoryPath.utf8CString
         _ = try? JSONEncoder().encode([
             GuardReport.started(0, notifySocket: ""), .notification("\(ServiceMessage.parse("READY=1").count)"),
         ])
