@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [faults, test-sanitized, fuzz, simulate, test-release, test-daemons, test-upgrade, test-debian]
+        target: [faults, test-sanitized, fuzz, simulate, test-release, test-daemons, test-upgrade, test-debian, image]
     runs-on: ubuntu-latest
     timeout-minutes: 180
     container:

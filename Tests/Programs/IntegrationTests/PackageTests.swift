@@ -39,6 +39,24 @@ import Testing
         )
     }
 
+    @Test("the programs of the archive run under their units, and read the host's journal")
+    func archive() async throws {
+        try await Container.run(
+            #"""
+            ./archive holdfast.deb holdfast.tar.gz
+            \#(try self.documented("Get the package", in: "operations"))
+            holdfastd bootstrap --directory /var/lib/holdfast --controller 1=127.0.0.1:17070
+            mkdir /etc/holdfast-agent
+            echo 'web: {command: echo leading; sleep 600, lease: web}' >/etc/holdfast-agent/holdfast.yaml
+            systemctl start holdfastd@1 holdfast-agent
+            fails grep /lib/swift/ /proc/$(show MainPID)/maps
+            await 'holdfast logs | grep "is the leader of term"'
+            await 'holdfast-agent logs web | grep leading'
+            """#,
+            files: ["Packaging/archive"]
+        )
+    }
+
     @Test("a reload with an invalid file fails and changes nothing, and a start with it is not repeated")
     func reload() async throws {
         try await Container.run(
