@@ -1,4 +1,4 @@
-# Three controllers in the namespace "holdfast". docs/cluster/containers.md explains how to create the secret and the image.
+# Three controllers in the namespace "holdfast". docs/cluster/kubernetes.md is the guide.
 apiVersion: v1
 kind: Service
 metadata: {name: holdfast, namespace: holdfast}
@@ -26,7 +26,8 @@ spec:
   replicas: 3
   serviceName: holdfast
   podManagementPolicy: Parallel
-  minReadySeconds: 6
+  # A rolling update would ignore the disruption budget, and could stop a second controller. Use ./restart-controllers instead.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector:
     matchLabels: {app.kubernetes.io/name: holdfast}
   template:
@@ -59,7 +60,7 @@ spec:
                 holdfast-0.holdfast.holdfast.svc:17070,
                 holdfast-1.holdfast.holdfast.svc:17070,
                 holdfast-2.holdfast.holdfast.svc:17070
-            - {name: HOLDFASTD_CLUSTER_SECRET, value: /run/secrets/secret.json}
+            - {name: HOLDFASTD_CLUSTER_SECRET, value: /run/holdfast/secret.json}
             - {name: HOLDFASTD_DATA_DIRECTORY, value: /var/lib/holdfast}
           ports:
             - {name: api, containerPort: 17070}
@@ -68,6 +69,8 @@ spec:
             httpGet: {scheme: HTTPS, port: 17070, path: /ready}
             periodSeconds: 2
             timeoutSeconds: 5
+            # Clients get 6 s to connect again before the disruption budget lets the next controller stop.
+            successThreshold: 4
           livenessProbe:
             httpGet: {scheme: HTTPS, port: 17070, path: /live}
             timeoutSeconds: 10
@@ -80,7 +83,7 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/holdfast}
-            - {name: secret, mountPath: /run/secrets, readOnly: true}
+            - {name: secret, mountPath: /run/holdfast, readOnly: true}
       volumes:
         - name: secret
           secret: {secretName: holdfast}
@@ -90,3 +93,36 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 4Gi}
+---
+# The script ./admin runs its commands in this pod, which reaches all controllers. The pod has no credentials between commands.
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: holdfast-admin, namespace: holdfast}
+spec:
+  strategy: {type: Recreate}
+  selector:
+    matchLabels: {app.kubernetes.io/name: holdfast-admin}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: holdfast-admin}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 1
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 17070
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: admin
+          image: localhost/holdfast
+          imagePullPolicy: IfNotPresent
+          command: [sleep, infinity]
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: files, mountPath: /tmp}
+      volumes:
+        - {name: files, emptyDir: {medium: Memory}}
