@@ -41,7 +41,7 @@ WITH_PYTHON := PYTHONDONTWRITEBYTECODE=1 PATH="$(CURDIR)/.build-tools/python/bin
 
 NEED_SETUP := build run deb image plugin-sdk docs examples screenshots simulate faults fuzz \
 	test test-all build-tests test-logic test-modules test-cluster test-processes test-python test-browser test-consumer test-release test-packages \
-	test-debian test-upgrade bench bench-juju bench-api bench-peers bench-programs bench-hung-service test-tools test-daemons test-holders test-sanitized test-optimized test-compiler-messages
+	test-debian test-containers test-upgrade bench bench-juju bench-api bench-peers bench-programs bench-hung-service test-tools test-daemons test-holders test-sanitized test-optimized test-compiler-messages
 
 .PHONY: setup clean-run lint format test-engine $(NEED_SETUP)
 
@@ -72,14 +72,21 @@ deb: setup
 	$(SWIFT_RELEASE) $(PROGRAMS)
 	$(SWIFT_RELEASE) --product generate-manual
 	Packaging/deb .build/release holdfast.deb
+	Packaging/archive holdfast.deb holdfast.tar.gz
 
+# glibc cannot start a static program that has a search path for libraries.
 image: deb
-	Packaging/image holdfast.deb holdfast-image.tar
+	HOLDFAST_STATIC=1 $(SWIFT_RELEASE) --disable-local-rpath --product holdfast-static
+	Packaging/image holdfast.deb .build/release/holdfast-static holdfast-image.tar
 
-# Tests the package and the image on new installations of Debian. `make test-all` tests only a debug build, and only on this system.
-test-debian: image build-tests
+# Runs the guides for containers on a real Docker and a real Kubernetes. Needs root and micromamba.
+test-containers: image
+	Tests/Containers/check holdfast-image.tar
+
+# Tests the package on new installations of Debian. `make test-all` tests only a debug build, and only on this system.
+test-debian: deb build-tests
 	$(SWIFT_BUILD) --product HoldfastSystemdProcess
-	Packaging/test-debian holdfast.deb holdfast-image.tar
+	Packaging/test-debian holdfast.deb
 
 # Tests an upgrade from the commit PREVIOUS, and the downgrade to it.
 test-upgrade: build-tests
@@ -155,7 +162,7 @@ test-processes: build-tests
 	@Tests/Programs/Stacks/install-uv
 	/usr/bin/python3 -B Tests/Programs/Stacks/spellings.py .build/debug
 	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --procedures
-	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --manifest compose --ipv6 --rounds 5
+	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --ipv6 --rounds 5
 	@Scripts/test-setup
 	@Packaging/monitoring/test-alerts
 	@Tests/Programs/JujuClient/install

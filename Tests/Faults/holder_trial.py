@@ -5,6 +5,7 @@ All rows share one cluster. Each has the contenders `a` and `b`, which run on tw
 import collections, contextlib, dataclasses, json, os, pathlib, re, shutil, signal, ssl, struct, subprocess, time, urllib.request
 
 from faulty_cluster import IDS, OTHER_CLIENTS, Cluster, ask, leader, now, wait_for
+from tenures import leases_with_two_holders
 
 HOSTS, PLUGIN_CONTROLLERS = dict(zip("ab", OTHER_CLIENTS)), {"a": 1, "b": 2}
 HERE = pathlib.Path(__file__).resolve().parent
@@ -200,8 +201,8 @@ class Trial:
         if memory > 3_000 * factor + 40 * contender.count: report(f"uses {memory} kB more memory")
 
     def check_overlaps(self, a, b):
-        tenures = sorted((lease, token, each.first, each.last) for contender in (a, b) for (lease, token), each in contender.read().items())
-        shared = {old[0] for old, new in zip(tenures, tenures[1:]) if old[0] == new[0] and (old[1] == new[1] or old[3] >= new[2])}
+        tenures = [(lease, token, each.first, each.last) for contender in (a, b) for (lease, token), each in contender.read().items()]
+        shared = leases_with_two_holders(tenures)
         if shared: self.violations[a.row].append(f"{len(shared)} leases had two holders, such as {min(shared)}")
         return len(tenures)
 
