@@ -147,6 +147,8 @@ package struct LeaseHolding: Sendable {
     private var mayBeAvailable: Bool
     /// The attempt with a direct claim that the cluster may still apply. It must be resolved before the last revoke.
     private var unresolvedClaim: Int?
+    /// Whether an answer has reported a grant, and no revoke has been answered since.
+    private var hasUnrevokedGrant = false
     /// Revokes up to this attempt may have been applied before a direct claim.
     private var lastEarlyRevoke = 0
     private var heldSince = Uptime.zero
@@ -281,9 +283,8 @@ package struct LeaseHolding: Sendable {
             guard let tenure = self.otherTenure else { return nil }
             request = self.unresolvedClaim.map { .resolve(attempt: $0) } ?? .withdraw(token: tenure.token)
         case .releasing:
-            // After a tenure, revoke first, because an overloaded cluster may refuse to resolve.
-            let revokesFirst = self.safeUntil > .zero && self.lastEarlyRevoke == 0
-            request = revokesFirst ? .revoke : self.unresolvedClaim.map { .resolve(attempt: $0) } ?? .revoke
+            // After a grant, revoke first, because an overloaded cluster may refuse to resolve.
+            request = self.hasUnrevokedGrant ? .revoke : self.unresolvedClaim.map { .resolve(attempt: $0) } ?? .revoke
             if request == .revoke, self.unresolvedClaim != nil { self.lastEarlyRevoke = self.attempts + 1 }
         case .ended: return nil
         }
@@ -337,6 +338,9 @@ package struct LeaseHolding: Sendable {
         switch (attempt.request, answer) {
         case (.claim(_, asCandidate: false), .held), (.claim, .failed(_, _, mayBeApplied: false)):
             self.effectiveClaims -= 1
+        case (_, .failed): break
+        case (.revoke, _): self.hasUnrevokedGrant = false
+        case (_, .granted): self.hasUnrevokedGrant = true
         default: break
         }
         if let claim = self.unresolvedClaim, self.resolves(claim, answer, to: attempt) {
