@@ -116,9 +116,11 @@ extension LeaseClient {
     /// After a change of the cluster's members, the result contains the current members in the order of their ids instead.
     /// For controllers that the configuration does not list, it contains what they have last told the others, up to three seconds ago.
     public func controllerStatuses() async -> [ControllerStatus] {
-        var statuses = await self.memberStatuses()
-        // Behind a load balancer, the controller that answers may lack a link that others have. Another one then knows more.
-        for _ in 1...5 where statuses.hidesRunningMember { statuses = await self.memberStatuses() }
+        var statuses = await [ControllerStatus].ofAllRunningMembers {
+            await self.memberStatuses()
+        } pause: {
+            try? await self.loop.sleep(for: $0)
+        }
         let running = statuses.filter(\.isReachable).compactMap(\.id)
         for (index, status) in statuses.enumerated() {
             let broken = running.compactMap { id in status.missingLinks?[id].map { "controller \(id) at \($0)" } }
@@ -227,7 +229,21 @@ extension LeaseClient {
 }
 
 extension [ControllerStatus] {
-    fileprivate var hidesRunningMember: Bool {
+    /// Calls `read` until its result shows each running member, but at most six times.
+    ///
+    /// Behind a load balancer, all statuses come from the one controller that answers. A running member appears to be
+    /// down if that controller has no link to it, or has just started and has no report from it yet. The next call may
+    /// reach another controller, and reports arrive once a second.
+    static func ofAllRunningMembers(read: () async -> Self, pause: (Duration) async -> Void) async -> Self {
+        var statuses = await read()
+        for attempt in 1...5 where statuses.hidesRunningMember {
+            if attempt > 1 { await pause(.milliseconds(600)) }
+            statuses = await read()
+        }
+        return statuses
+    }
+
+    private var hidesRunningMember: Bool {
         self.contains { member in
             member.isBehindBalancer && !member.isReachable
                 && self.contains { $0.missingLinks?.keys.contains(member.id ?? 0) == false }

@@ -22,6 +22,20 @@ import Testing
         #expect(statuses.failure?.contains("cannot grant leases") == true)
     }
 
+    @Test("behind a load balancer, the statuses wait for the first reports of a cluster that has just started")
+    func firstReports() async {
+        var early = self.healthy
+        (early[0].isBehindBalancer, early[0].isReachable, early[0].canServe) = (true, false, false)
+        early[1].missingLinks = [:]
+        var now = Duration.zero
+        let statuses = await [ControllerStatus].ofAllRunningMembers {
+            now < .seconds(2) ? early : self.healthy
+        } pause: {
+            now += $0
+        }
+        #expect(early.failure != nil && statuses.failure == nil)
+    }
+
     @Test("addresses of two working clusters are a failure")
     func twoClusters() {
         var statuses = self.healthy
