@@ -1,4 +1,4 @@
-// When a node starts an election. These rules affect only how soon a cluster has a leader, and no guarantee depends on them.
+// The rules that decide when a node starts an election. They affect only how soon a cluster has a leader. No guarantee depends on them.
 
 /// Measures the time from appending an entry to learning of its commit. On leaders and followers alike, that is about one round
 /// trip plus one write of the disks that form a majority.
@@ -26,7 +26,7 @@ struct CommitLatency {
 }
 
 struct ElectionState {
-    /// The limit for the adapted time-out. A node waits for one to two times the time-out.
+    /// The upper limit for the adapted election time-out. A node waits for one to two times the time-out before it starts an election.
     static let longestTimeout: Milliseconds = 4_000
 
     var latency = CommitLatency()
@@ -34,13 +34,13 @@ struct ElectionState {
     var workingTerm: Term
     /// When each unfinished write of the term and vote began.
     var unsavedVotes: [Milliseconds] = []
-    /// When the last such write ended.
+    /// When the latest write of the term and vote ended.
     var voteSavedAt: Milliseconds?
-    /// How long that write took, or how long a new leader then waited for the votes. Zero after a commit.
+    /// How long the latest write of the term and vote took. For a new leader, how long it waited for the votes after that write. Reset to zero after a commit.
     var voteDuration: Milliseconds = 0
-    /// After the leader's process has ended: when to start the next pre-vote, and when to stop trying.
+    /// Set after the leader's process has ended. `next` is the time of the next pre-vote, and `end` is the time at which these early attempts stop.
     var early: (next: Milliseconds, end: Milliseconds)?
-    /// Whether the leader has asked for the current election. Voters then do not protect that leader.
+    /// Whether the leader has requested the current election, to transfer its leadership. The other nodes may then vote although they still have a leader.
     var isRequested = false
     /// Whether this node has given up its current pre-vote in favour of another candidate.
     var hasWithdrawn = false
@@ -89,7 +89,7 @@ extension Node {
         self.step(.timeout, now: now)
     }
 
-    /// Adds the duration of the write to the election timer, because the messages that waited for the vote are sent only now.
+    /// Delays the election timer by the time that writing the vote took, because the messages that waited for this write are sent only now.
     mutating func voteSaved(now: Milliseconds) {
         guard !self.election.unsavedVotes.isEmpty else { return }
         self.election.voteSavedAt = now
@@ -110,7 +110,7 @@ extension Node {
     mutating func handleElectionMessage(_ message: Message, from peer: ServerID, now: Milliseconds) -> Bool {
         switch message {
         case .timeoutNow(let request) where self.options.core.preVote:
-            // libraft would skip the pre-vote. If this node were cut off now, its higher term would later depose the leader.
+            // libraft would skip the pre-vote and raise the term. If this node were disconnected now, its higher term would later force the leader to step down.
             guard self.core.role == .follower, self.core.leader == peer, request.term == self.core.term,
                 request.lastIndex == self.core.lastIndex
             else { return true }
@@ -118,7 +118,7 @@ extension Node {
             self.core.handle.expireElectionTimer()
             self.step(.timeout, now: now)
             return true
-        // The leader's heartbeats must not end the pre-vote that it has asked for. New entries show that it has given up.
+        // Ignore the leader's heartbeats during a pre-vote that the leader has requested, because they would end the pre-vote. Accept new entries, which show that the leader has cancelled the transfer.
         case .appendEntries(let append):
             return self.election.isRequested && append.term == self.core.term && self.core.handle.isInPreVote
                 && append.previousIndex + LogIndex(append.count) <= self.core.lastIndex

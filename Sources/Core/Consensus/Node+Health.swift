@@ -29,16 +29,16 @@ struct HealthState {
     static let slowWrite: Milliseconds = 500
     /// While the other nodes keep committing, a write counts as stalled after this time plus four commit latencies.
     static let stalledWrite: Milliseconds = 2_000
-    /// A write has stalled after this time, however long commits take.
+    /// A write always counts as stalled after this time, even if commits are slow too.
     static let longestWrite: Milliseconds = 15_000
-    /// A disk keeps its state for this long after the last slow write, so that the state does not change with each write.
+    /// A disk counts as slow or stalled for this long after the last such write, so that the node's health does not change with each write.
     static let recovery: Milliseconds = 3_000
     /// How long a node may be behind or without a leader, in addition to two election time-outs.
     static let longestLag: Milliseconds = 5_000
 
     var slowUntil: Milliseconds = 0
     var stalledUntil: Milliseconds = 0
-    /// When the latest stalled write began. It counts as stalled until it ends.
+    /// When the latest stalled write began. That write counts as stalled until it ends.
     var stalledStart: Milliseconds?
     var leaderlessSince: Milliseconds?
     /// An entry that the leader has reported as committed and that is not applied here, and the time of that report.
@@ -94,8 +94,7 @@ extension Node {
         self.transferLeadership(to: nil, now: now)
     }
 
-    /// Whether the node ignores all messages, because its disk has stalled during a vote or a snapshot. Replies would pile up
-    /// behind the vote, or would make the leader send the snapshot again.
+    /// Whether the node ignores all messages, because its disk has stalled while writing a vote or a snapshot. During the write of a vote, unsent replies would accumulate. During the write of a snapshot, replies would make the leader send the snapshot again.
     var ignoresMessages: Bool {
         self.health == .diskStalled && (self.installing != nil || !self.election.unsavedVotes.isEmpty)
     }

@@ -1,8 +1,7 @@
 // How a node becomes and stops being the leader.
 
 struct LeadershipTransfer {
-    /// After a failed transfer, a leader waits this long before it tries again for an operator or because of a stalled disk.
-    /// It rejects proposals during each attempt, so holders need the pause to extend their leases.
+    /// After a failed transfer, a leader waits this long before it starts another transfer for an operator or because of a stalled disk. The leader rejects proposals during each transfer, so holders need the pause to extend their leases.
     static let pause: Milliseconds = 3_000
 
     /// The peer that must become the next leader. If nil, the node chooses a peer that has the whole log.

@@ -218,17 +218,16 @@ extension Node {
 
     // MARK: Announcing commits
 
-    // libraft tells followers of a commit only with the next entry or heartbeat. In a quiet cluster, the followers'
-    // clients would hear of each change up to a heartbeat interval late.
+    // libraft reports a commit to the followers only with the next entry or heartbeat. In a quiet cluster, the followers' clients would receive each change up to a heartbeat interval late. So the leader sends an extra message, called an announcement.
 
-    /// Plans an announcement in 1 ms. In a busy cluster, the next entry makes it unnecessary before then.
+    /// Schedules an announcement in 1 ms, if a peer needs one. In a busy cluster, the next entry reports the commit earlier, and no announcement is sent.
     mutating func scheduleAnnouncement(now: Milliseconds) {
         let (commit, announced) = (self.core.commitIndex, self.announcedCommits)
         let isNeeded = self.sentIndexes.contains { min(commit, $1) > announced[$0] ?? 0 }
         self.announcementTime = isNeeded ? self.announcementTime ?? now + 1 : nil
     }
 
-    /// Sends an append without entries to each peer that has been sent a committed entry, but not its commit.
+    /// Sends an `AppendEntries` without entries, to report the commit index. It goes to each peer that was sent an entry, but not yet the information that this entry is committed.
     mutating func announceCommit(now: Milliseconds) {
         guard !self.isHalted, now >= self.announcementTime ?? .max else { return }
         let commit = self.core.commitIndex
@@ -247,8 +246,7 @@ extension Node {
 
     // MARK: Sending
 
-    /// Sends a message that `RaftCore` has created. `RaftCore` has no entries and no snapshot data, so the node adds those
-    /// that it has in memory. The caller of the node reads the others from the disk; see `Message.lacksData`.
+    /// Sends a message that `RaftCore` has created. `RaftCore` has no entries and no snapshot data, so the node adds them from its memory. The driver reads any missing data from the disk; see `Message.lacksData`.
     private mutating func send(_ message: Message, to peer: ServerID, now: Milliseconds) {
         switch message {
         case .appendEntries(let append) where append.previousIndex == 0 && self.log.firstIndex > 1:
@@ -257,7 +255,7 @@ extension Node {
             snapshot.index = 1
             self.send(InstallSnapshot(term: append.term, snapshot: snapshot), to: peer, now: now)
         case .appendEntries(var append) where self.snapshotTransfers.isRunning(to: peer, now: now):
-            // The peer rejects entries until it has the snapshot. Each heartbeat would repeat them, and delay the transfer.
+            // Leave out the entries, because the peer rejects them until it has the snapshot. Repeating them with each heartbeat would delay the transfer.
             append.fill(with: [])
             self.send(append, to: peer)
         case .appendEntries(let append): self.send(append, to: peer)
@@ -271,8 +269,7 @@ extension Node {
     /// `RaftCore` sets only the position and the number of the entries. This method reads the entries from the log and
     /// sends them, in several messages if they do not fit into one.
     ///
-    /// libraft repeats unacknowledged entries with each heartbeat. This method leaves out those that were sent before. If they were
-    /// lost, the peer rejects the message, and the next one contains them again.
+    /// libraft repeats unacknowledged entries with each heartbeat. This method leaves out the entries that it has sent before. If they were lost, the peer rejects the message, and the next message contains them again.
     private mutating func send(_ append: AppendEntries, to peer: ServerID) {
         var message = append
         let last = append.previousIndex + LogIndex(append.count)

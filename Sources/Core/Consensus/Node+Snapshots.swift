@@ -96,8 +96,9 @@ extension Node {
         return count
     }
 
-    /// Frees the data of the snapshot, and applied commands beyond a quarter of `NodeOptions.trailingBytes`. Only peers that are far behind need
-    /// them. The driver must then read them from its store for each message whose `lacksData` is true, after all earlier writes.
+    /// Frees the data of the snapshot and the payloads of old applied commands, which only peers that are far behind need. Payloads of up to a quarter of `NodeOptions.trailingBytes` stay in memory.
+    ///
+    /// Afterwards, the node can return messages whose `lacksData` is true. The driver must read the missing data from its store, after all earlier writes have finished.
     package mutating func releaseMemory() {
         self.log.releaseMemory(upTo: self.appliedIndex, keeping: self.options.trailingBytes / 4)
     }

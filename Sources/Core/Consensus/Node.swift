@@ -35,9 +35,9 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     var snapshotTransfers = SnapshotTransfers()
     /// The last entry that this leader has sent to each peer since that peer's last rejection.
     var sentIndexes: [ServerID: LogIndex] = [:]
-    /// The last commit that each peer can learn from the messages that this leader has sent.
+    /// For each peer, the highest commit index that this leader has reported to it in a message.
     var announcedCommits: [ServerID: LogIndex] = [:]
-    /// When this leader tells its peers of a commit, unless a new entry does so earlier.
+    /// When this leader must send its commit index to its peers, unless a message with a new entry reports the index earlier.
     var announcementTime: Milliseconds?
     var leadershipTransfer: LeadershipTransfer?
     /// The end of the pause after a failed transfer; see `LeadershipTransfer.pause`.

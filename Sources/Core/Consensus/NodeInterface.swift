@@ -192,8 +192,7 @@ package struct NodeOptions: Sendable {
     /// The node takes a snapshot when it has applied this number of entries since the last snapshot. If the last
     /// snapshot was large, the node waits until the new entries have at least a quarter of that snapshot's size.
     package var snapshotThreshold: Int
-    /// Whether the node serves while it is the only voter. A founder must not, because its empty peers would found another cluster if it
-    /// lost its disk.
+    /// Whether the node serves clients while it is the only voter. Set this to false on the controller that creates a cluster of several controllers. If that controller lost its disk before its peers had the log, the peers would create another cluster.
     package var servesAlone = true
     /// The node also takes a snapshot when it has applied this many bytes of entries since the last snapshot. If the
     /// last snapshot was larger than this value, the size of that snapshot is the limit instead.

@@ -11,7 +11,7 @@ package struct NodeLog: Sendable {
     /// The index of the first entry, or `lastIndex + 1` if the log has no entries.
     package private(set) var firstIndex: LogIndex
     private var entries: Deque<Entry>
-    /// The original sizes of the first entries. Those that are commands now have an empty payload.
+    /// The original payload sizes of the first entries, whose memory was released. The commands among these entries now have an empty payload.
     private var releasedSizes = Deque<Int>()
 
     /// The index of the last entry. If no entry follows the snapshot, this is the index of the snapshot.

@@ -3,7 +3,7 @@ package import HoldfastUtilities
 
 /// What a contender needs from its client's `ClaimQueue`.
 package enum ClaimDemand: Sendable, Hashable {
-    /// Contenders with an earlier case go first.
+    /// The priority of a waiting contender. Contenders whose rank is declared earlier get their turn first.
     package enum Rank: Int, Sendable, CaseIterable {
         /// The lease was granted or freed while the contender waited. A grant expires unless the contender confirms it soon.
         case awaitedLease
@@ -18,17 +18,17 @@ package enum ClaimDemand: Sendable, Hashable {
     case inProgress
 }
 
-/// Limits how many contenders of one client have a claim in progress. The others wait for their turn here, where that costs nothing.
+/// Limits how many contenders of one client have a claim in progress. The other contenders wait for their turn in this queue, where they cause no load.
 ///
 /// Otherwise, a burst of claims would fill the sockets and event loops in front of the client's extensions, and late claims would be
 /// repeated. This type has no side effects. After each event of a `LeaseHolding`, the caller passes its `claimDemand` to `update`.
 package struct ClaimQueue<Contender: Hashable & Sendable>: Sendable {
     private var window: AdaptiveWindow
-    /// The contenders that have a turn. The value is true until they have used it.
+    /// The contenders that have a turn. The value is true until the contender has sent its claim.
     private var turns: [Contender: Bool] = [:]
     private var waiting: [Contender: (ticket: Int, rank: ClaimDemand.Rank)] = [:]
     private var owners: [Int: Contender] = [:]
-    /// The tickets of each rank in order, including outdated ones, which have no owner.
+    /// One FIFO queue of tickets for each rank. A ticket is a number that a contender gets when it begins to wait. If the contender stops waiting or changes its rank, its ticket stays in the queue, but is removed from `owners` and later skipped.
     private var tickets = ClaimDemand.Rank.allCases.map { _ in Deque<Int>() }
     private var lastTicket = 0
 

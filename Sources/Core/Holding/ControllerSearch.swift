@@ -4,9 +4,7 @@ package import HoldfastUtilities
 ///
 /// This type has no side effects. The client library carries out the actions that it returns.
 ///
-/// A search begins when a caller needs a connection and there is none in use. It tries the addresses in order, and gives each one
-/// a short time before it also tries the next. A handshake is never cancelled because another connection was chosen. Its connection
-/// is kept for the next search, so a client with a slow link does not start again from the beginning after each failure.
+/// A search begins when a caller needs a connection and there is none in use. The search tries the addresses in order, and waits briefly for each address before it also tries the next. A handshake is never cancelled because another connection was chosen. The resulting connection is kept for the next search, so a client with a slow link does not start again from the beginning after each failure.
 package struct ControllerSearch: Sendable {
     /// An attempt to connect and log in. It also identifies the resulting connection.
     package struct Dial: Sendable, Hashable {
@@ -58,11 +56,11 @@ package struct ControllerSearch: Sendable {
         var isOptional: Bool
         /// Whether the name server has returned other IP addresses since the start.
         var isOutdated = false
-        /// Nil while a look-up is in progress, and when the handshake is outdated.
+        /// When to ask the name server again. Nil while a look-up is in progress, and when the handshake is outdated.
         var nextLookUp: Uptime?
     }
 
-    /// How long an address is tried alone. Also the pause after a failure, and between two look-ups for a dial.
+    /// How long a search tries an address before it also tries the next. This is also the pause after a failure, and between two look-ups for a dial.
     private static let delay = Duration.milliseconds(500)
     /// The largest number of handshakes in progress at one address.
     package static let mostHandshakes = 6
@@ -145,7 +143,7 @@ package struct ControllerSearch: Sendable {
             return (dial == self.current ? self.leave(dial) : []) + [.drop(dial)]
         case .leave(let dial):
             guard dial == self.current else { return [] }
-            // A spare connection to a shared address can lead to the same controller. A new one succeeds only at one that answers.
+            // Drop all connections, because a spare connection to a shared address can lead to the same failed controller. A new handshake succeeds only with a controller that answers.
             if self.isShared == true, self.replacements.take(now: now) {
                 return self.leave(dial) + [.drop(dial)] + self.dropConnections { _ in true }
             }
@@ -186,7 +184,7 @@ package struct ControllerSearch: Sendable {
         return [.stopUsing(previous, hasFailed: false)] + self.keep(previous, hasFailed: false) + self.use(dial)
     }
 
-    /// Adds a spare connection. If its address has two, keeps the one that has not failed, or else the newer one.
+    /// Adds a spare connection. If there already is a spare connection to the same address, keeps only one of them. It prefers a connection that has not failed, and otherwise the newer connection.
     private mutating func keep(_ dial: Dial, hasFailed: Bool) -> [Action] {
         var actions: [Action] = []
         if let index = self.spares.firstIndex(where: { $0.dial.address == dial.address }) {

@@ -22,7 +22,7 @@ package struct HandshakeQueue<Waiter: Sendable>: Sendable {
 
     package init() {}
 
-    /// Adds a handshake. Unless it may begin now, a later call of `end` returns its waiter.
+    /// Adds a handshake. If it cannot begin now, a later call of `end` returns its waiter.
     package mutating func add(_ waiter: Waiter) -> (number: Int, mayBegin: Bool) {
         self.lastNumber += 1
         self.waiting.append((self.lastNumber, waiter))
@@ -37,7 +37,7 @@ package struct HandshakeQueue<Waiter: Sendable>: Sendable {
         switch outcome {
         case .answered:
             self.failuresInARow = 0
-            // Much older handshakes cost no processor time. For example, a load balancer has passed them to a frozen controller.
+            // Stop counting much older handshakes, because they use no processor time while they hang. For example, a load balancer may have passed them to a frozen controller.
             self.turns = self.turns.filter { $0 > number - Self.limit }
         case .unreachable:
             self.failuresInARow += 1

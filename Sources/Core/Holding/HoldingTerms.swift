@@ -14,11 +14,9 @@ package struct HoldingTerms: Sendable, Hashable {
     package let duration: Duration
     /// The duration of a candidacy. It is short, so that the lease is free soon if the client is killed while it waits.
     package var claimDuration: Duration
-    /// The duration of a direct claim. A claim can be applied after its sender has given up, and then blocks the lease for this long.
-    /// A longer lease is extended before the program uses it.
+    /// The duration of a direct claim, which is a claim without a candidacy. A claim can be applied after its sender has given up, and then blocks the lease for this long. If the program needs a longer duration, the client extends the lease before the program uses it.
     package var longestClaim: Duration
-    /// Whether the client claims a lease that may be free for `longestClaim`, which usually saves one operation. Such a claim has no
-    /// priority. Otherwise all claims have `claimDuration`, and an extension follows the grant.
+    /// Whether the client sends a direct claim for `longestClaim` when the lease may be free. This usually saves one operation, but a direct claim has no priority. If this is false, all claims have `claimDuration`, and an extension follows the grant.
     package var claimsDirectly = true
     /// Whether another client probably holds the lease. The first claim is then a candidacy.
     package var expectsOtherHolder = false
@@ -41,7 +39,7 @@ package struct HoldingTerms: Sendable, Hashable {
     /// How long a client tries to revoke its lease. A lease can outlast its duration, because it does not expire while the cluster has no leader.
     package var longestRelease: Duration { self.duration + .seconds(60) }
 
-    /// A standby leaves a controller that has been silent for this long. So it is back before the holder's lease can expire.
+    /// A standby changes to another controller if its controller has been silent for this long. So the standby is connected again before the holder's lease can expire.
     package var longestSilence: Duration { max(self.duration / 3, .seconds(3)) }
 
     /// How long the client waits for the answer to an extension before it also asks another controller. Four attempts fit

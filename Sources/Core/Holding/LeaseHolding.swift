@@ -4,11 +4,9 @@ package import HoldfastUtilities
 ///
 /// This type has no side effects. The client library and the simulator carry out the actions that it returns.
 ///
-/// Each attempt is a new operation. If its answer is overdue, the next attempt goes to another controller, unless this one is only busy.
-/// A late answer is still accepted. So neither a frozen controller nor a slow cluster causes the loss of the lease.
+/// Each attempt is a new operation. If its answer is overdue, the next attempt goes to another controller, unless the current controller is only busy. A late answer is still accepted. So neither a frozen controller nor a slow cluster causes the loss of the lease.
 ///
-/// While another client holds the lease, this one repeats a short candidacy. If two answers report the same tenure, it becomes a standby:
-/// it sends a long candidacy for that tenure, and does little more until the tenure ends.
+/// While another client holds the lease, this client repeats a short candidacy. If two answers report the same tenure, this client becomes a standby. It then sends a long candidacy for that tenure, and few other requests until the tenure ends.
 package struct LeaseHolding: Sendable {
     package enum Request: Sendable, Hashable {
         case claim(Duration, asCandidate: Bool)
@@ -100,19 +98,18 @@ package struct LeaseHolding: Sendable {
 
     /// The time between two attempts to claim or revoke the lease, and between two equal waits.
     private static let interval = Duration.seconds(1)
-    /// The time between the claims of a standby while the lease is pinned. No wait reports that the holder's time has passed, or that
-    /// an unpin has made a hand-over possible.
+    /// The time between the claims of a standby while the lease is pinned. The standby must poll, because no wait reports that the holder's time has passed, or that an unpin has made a hand-over possible.
     private static let pinnedInterval = Duration.seconds(5)
     /// How long a program holds a lease before the client begins to wait for a forced revoke. Short tenures then need no wait.
     private static let watchDelay = Duration.milliseconds(100)
     /// How long a client that does not wait for other holders tries to reach the cluster.
     private static let answerTimeout = Duration.seconds(5)
 
-    /// `LatencyEstimate.usual` of the client. An attempt gets twice this time before it is repeated, as far as the lease allows.
+    /// The client's `LatencyEstimate.usual`. An attempt is repeated only after twice this time, unless the lease would leave too little time for that.
     package var latency = Duration.zero
     /// `LatencyEstimate.lastResult` of the client.
     package var lastResult = Uptime.zero
-    /// `ClaimQueue.mayClaim` for the next event. Only claims wait for this.
+    /// The result of `ClaimQueue.mayClaim` for the next event. If it is false, claims must wait. Other requests are not affected.
     package var mayClaim = true
 
     private let terms: HoldingTerms
@@ -125,7 +122,7 @@ package struct LeaseHolding: Sendable {
     private var attempts = 0
     /// Whether the latest attempt has failed or has no answer yet.
     private var lacksAnswer = false
-    /// When the latest attempt was sent, whether the controller has refused it, and whether it has replaced one without any result.
+    /// Describes the latest attempt. `isRefused` is true if the controller has rejected it because it is busy. `isRetry` is true if the attempt before it failed or had no answer, and was not rejected in this way.
     private var lastAttempt = (sent: Uptime.zero, isRefused: false, isRetry: false)
     /// Whether a claim is due, but `mayClaim` was false.
     private var waitsForTurn = false
@@ -149,7 +146,7 @@ package struct LeaseHolding: Sendable {
     private var unresolvedClaim: Int?
     /// Whether an answer has reported a grant, and no revoke has been answered since.
     private var hasUnrevokedGrant = false
-    /// Revokes up to this attempt may have been applied before a direct claim.
+    /// Revokes with an attempt number up to this one may have been applied before a direct claim. So their success does not prove that the lease is free.
     private var lastEarlyRevoke = 0
     private var heldSince = Uptime.zero
     private var safeUntil = Uptime.zero
@@ -211,7 +208,7 @@ package struct LeaseHolding: Sendable {
             } else if self.isStandby, !self.lacksAnswer, let sent = self.lastWait?.sent,
                 now < sent + Self.answerTimeout * 2
             {
-                // The wait has failed long before its time limit. A claim shows why, and whether the tenure has ended.
+                // The wait has failed long before its time limit. Send a claim soon, because its answer shows the cause and whether the tenure has ended.
                 self.nextAttempt = min(self.nextAttempt, now + Self.interval)
             }
         }
@@ -238,14 +235,13 @@ package struct LeaseHolding: Sendable {
         return self.mayClaim
     }
 
-    /// Whether the latest attempt suggests that its controller has failed. Leaving one that is only busy would move all leases and waits
-    /// of the client, and so add to the load.
+    /// Whether the latest attempt suggests that its controller has failed. The client must not leave a controller that is only busy, because moving all its leases and waits would add to the load.
     private func suspectsController(now: Uptime) -> Bool {
         guard self.lacksAnswer else { return false }
-        // Only results in the second half of the attempt count, because the controller may have frozen since its start.
+        // Count only results that arrived in the second half of the time since the attempt was sent. The controller may have frozen after an earlier result.
         let deliversResults = now - self.lastResult < (now - self.lastAttempt.sent) / 2
         let isHolder = self.phase != .claiming
-        // Only this controller may be overloaded, and a holder has little time.
+        // A holder leaves a controller after repeated rejections, because it has little time and the other controllers may not be overloaded.
         if self.lastAttempt.isRefused { return isHolder && self.backoff.failures > 1 && !deliversResults }
         return !deliversResults || isHolder && self.lastAttempt.isRetry
     }
@@ -260,7 +256,7 @@ package struct LeaseHolding: Sendable {
             self.unresolvedClaim = self.attempts + 1
             self.effectiveClaims += 1
         case .claiming:
-            // If the cluster is too slow for short claims, request more time. A standby would get only a short grant.
+            // If the cluster is too slow for short claims, request more time. Do not become a standby then, because a standby gets only a short grant.
             let isTooSlow = self.expiredGrants >= 3
             if let tenure = self.otherTenure, tenure.answers >= 2, self.isCandidate, !isTooSlow {
                 (request, mayWait) = (.standby(token: tenure.token), true)
@@ -268,7 +264,7 @@ package struct LeaseHolding: Sendable {
                 break
             }
             let duration = isTooSlow ? self.terms.longestClaim : self.terms.claimDuration
-            // Only a candidacy has a priority. A client that does not wait withdraws it if the lease is held.
+            // Only a candidacy has a priority, so even a client that does not wait can send one. That client withdraws the candidacy if the lease is held.
             request = .claim(duration, asCandidate: self.waiting != .zero || !self.terms.claimsDirectly)
             self.effectiveClaims += 1
             if duration >= self.terms.longestClaim { self.mayHaveLongGrant = true }
@@ -366,7 +362,7 @@ package struct LeaseHolding: Sendable {
         case (.releasing, .revoke) where attempt.number > self.lastEarlyRevoke: return self.end(isFree: true)
         case (.releasing, .withdraw): return self.end(isFree: true)
         case (.releasing, _) where attempt.number == self.attempts:
-            // The next attempt has waited for this answer.
+            // The next attempt of the release was waiting for this answer, so send it now.
             (self.nextAttempt, self.lacksAnswer) = (now, false)
             return []
         default: return []
@@ -399,7 +395,7 @@ package struct LeaseHolding: Sendable {
         (self.phase, self.isHeldByOther, self.mayBeAvailable) = (.claiming, true, false)
         let answers = self.otherTenure.map { $0.token == token ? $0.answers : 0 } ?? 0
         self.otherTenure = (token, answers + 1)
-        // Repeat a candidacy before it ends. Otherwise, become a candidate now.
+        // If this client is a candidate, repeat the candidacy before it ends. If it is not, send a candidacy now.
         (self.isCandidate, self.isStandby, self.nextAttempt) =
             switch attempt.request {
             case .standby where isPinned: (true, true, attempt.sent + Self.pinnedInterval)
@@ -455,7 +451,7 @@ package struct LeaseHolding: Sendable {
 
     // MARK: Ending
 
-    /// How long a client that would wait this long for another holder tries to reach the cluster.
+    /// Returns how long a client tries to reach the cluster. `waiting` is how long the client would wait for another holder.
     static func timeForAnswer(waiting: Duration) -> Duration {
         waiting <= .zero ? Self.answerTimeout : max(waiting, Self.interval)
     }
@@ -463,7 +459,7 @@ package struct LeaseHolding: Sendable {
     /// When the client stops waiting for the lease, or stops trying to revoke it.
     private var timeLimit: Uptime? {
         switch self.phase {
-        // This client could not revoke a late grant, so it waits for the answer.
+        // A client that shares its instance must not revoke a late grant, so it waits longer for the answer to its claim.
         case .claiming where self.terms.sharesInstance && self.unresolvedClaim == self.attempts:
             self.waiting.map { self.start + $0 + Self.answerTimeout }
         case .claiming where self.isHeldByOther: self.waiting.map { self.start + $0 }
@@ -484,7 +480,7 @@ package struct LeaseHolding: Sendable {
         } else {
             (self.nextAttempt, self.lacksAnswer) = (now, false)
         }
-        // Without a revoke, a candidacy blocks the lease only for a few seconds.
+        // Unless the client has requested a long grant, it tries only briefly to revoke. Even without a revoke, its candidacy blocks the lease only for a few seconds.
         self.phase = .releasing(
             until: now + (self.hasRequestedLongGrant ? self.terms.longestRelease : .seconds(2))
         )

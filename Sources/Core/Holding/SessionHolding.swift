@@ -83,7 +83,7 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         case lose(Key)
         /// Report to the program that it has not got the lease in time.
         case giveUp(Key)
-        /// Follows `release`, `giveUp` and `lose` when the session neither holds the lease nor can still get it.
+        /// The session no longer holds the lease and cannot get it any more. This action comes some time after `release`, `giveUp` or `lose`.
         case freed(Key)
     }
 
@@ -141,7 +141,7 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
     private var queues = Array(repeating: Queue(), count: 4)
     private var timers = TimerHeap<Timer>()
     private var lastNumber = 0
-    /// Short at first, so that the client soon leaves a frozen controller. It grows while the whole cluster is slow.
+    /// The time-out of an attempt. It is short at first, so that the client soon leaves a frozen controller. It grows while the whole cluster is slow.
     private var timeout = Duration.seconds(2)
     private var actions: [Action] = []
 
@@ -313,7 +313,7 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         case (.confirm(let token), .granted):
             // The session has the lease now, so it also had the lease at the extension before the attempt.
             self.hold(key, token: token, attempt.session)
-        // The next extension asks again, because a forced revoke can follow.
+        // Confirm the lease again only after the next extension of the session. That check is needed, because a forced revoke can follow.
         case (.confirm, .revoking): return self.actions.append(.reportRevoking(key))
         case (.confirm, _):
             self.entries[key] = nil
@@ -339,7 +339,7 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
             self.entries[key]?.activity = .waiting(number: attempt.number, since: now)
             self.actions.append(.wait(key, number: attempt.number))
         case .revoking:
-            // The lease was requested before the program got it, so pass it on at once.
+            // An operator or a candidate has requested the lease before the program got it. So revoke the lease at once.
             self.entries[key]?.revoke = .revoke(token: nil)
             self.queueNextRequest(key)
         default: self.pause(key, until: attempt.sent + Self.interval)

@@ -42,12 +42,9 @@ package indirect enum LeaseCommand: Hashable, Sendable {
     case claim(LeaseKey, holder: Holder, milliseconds: UInt64)
     /// Claims a lease like `claim`. If the lease is held, the holder of the command becomes a *candidate* for it.
     ///
-    /// When the lease becomes free, the candidate with the highest priority gets it. Of several ones, it is the one that
-    /// has waited for the longest time. This candidate's lease ends when its candidacy would have ended. To remain a
-    /// candidate for longer, repeat the command. To withdraw, send a `revoke` as the holder.
+    /// When the lease becomes free, the candidate with the highest priority gets it. If several candidates have that priority, the one that has waited longest gets it. This candidate's lease ends when its candidacy would have ended. To remain a candidate for longer, repeat the command. To withdraw, send a `revoke` as the holder.
     ///
-    /// If the operation has the token of the current tenure, the candidate is a *standby*. Its candidacy is shortened to
-    /// `LeaseLimits.standbyGrantMilliseconds` when that tenure ends. So it can be long, although the client may be killed.
+    /// If the operation has the token of the current tenure, the candidate is a *standby*. Its candidacy is shortened to `LeaseLimits.standbyGrantMilliseconds` when that tenure ends. So a standby can have a long candidacy, and still blocks the lease only briefly if it was killed.
     ///
     /// - Parameters:
     ///   - priority: from 0 to 100.
@@ -76,8 +73,7 @@ package indirect enum LeaseCommand: Hashable, Sendable {
     /// If the client has sent the operation several times with different values of `notAfter`, pass the latest value.
     /// Otherwise, a copy with a later `notAfter` could still be applied.
     case resolve(LeaseKey, OperationID, notAfter: GlobalTime)
-    /// Sets or removes an account. `version` is the `AccountTable.version` on which the change is based. The command has no
-    /// effect if another one has changed the table first, and its result is then `notHeld`.
+    /// Sets or removes an account. `version` is the `AccountTable.version` on which the change is based. If another command has changed the table first, this command has no effect, and its result is `notHeld`.
     case changeAccount(String, to: StoredAccount?, version: UInt64)
     /// Sets an account as `changeAccount` does, and keeps the token with `oldHash` valid for this much more global time.
     case rotateToken(String, to: StoredAccount, oldHash: String, milliseconds: UInt64, version: UInt64)
@@ -165,8 +161,7 @@ package struct LeaseBatch: Hashable, Sendable {
     /// The global time at which the leader proposed the batch. The lease state ignores this value if its own global
     /// time is later.
     package var clock: GlobalTime
-    /// When the leader proposed the batch according to its wall clock, in milliseconds since 1970. The history shows it to
-    /// users, and the first entry of a cluster raises the fencing tokens to it.
+    /// When the leader proposed the batch according to its wall clock, in milliseconds since 1970. The history shows this date to users. The date of a cluster's first entry also sets a lower limit for the fencing tokens.
     package var date: UInt64
     /// The duration to grant for extensions, in percent of the requested duration. During an overload, it can be more
     /// than 100, so that holders extend their leases less often.
@@ -179,10 +174,10 @@ package struct LeaseBatch: Hashable, Sendable {
 
     /// The version of the entry's format, which also selects the rules with which every replica applies it.
     ///
-    /// Version 9 adds `LeaseCommand.rotateToken`. With it, a pin protects a grant to a candidate only after its confirmation.
+    /// Version 9 adds `LeaseCommand.rotateToken`. From version 9 on, a pin protects a lease that was granted to a candidate only after the candidate has claimed or extended the lease.
     package var version: UInt8
 
-    /// - Parameter version: the lowest version to use. A follower of a newer release can forward a command that needs a higher one.
+    /// - Parameter version: the lowest version to use. The batch gets a higher version if a command needs it, for example a command that a follower with a newer release has forwarded.
     package init(
         clock: GlobalTime,
         date: UInt64 = 0,

@@ -5,8 +5,7 @@ package struct Grant: Hashable, Sendable {
     package var token: FencingToken
     /// The rest of the granted time, in milliseconds of global time.
     package var remainingMilliseconds: UInt64
-    /// The version of the session, if this lease is a session or belongs to one. It increases each time that the holder
-    /// lost a lease in the session without revoking it. Otherwise 0.
+    /// The version of the session, if this lease is a session or belongs to one, and 0 otherwise. The version increases each time that the holder loses a lease in the session without revoking it.
     ///
     /// If an extension of the session returns the same version as the claim of a lease in it, the holder still has this
     /// lease.

@@ -26,7 +26,7 @@ extension Simulation {
                 throw Violation("\(controller.server.id) has refused a valid time limit")
             }
         }
-        // The programs share one account, and the other clients three.
+        // All programs share one account. The other clients are spread over three accounts.
         let account = AccountID(sent.client < self.clients.count ? sent.client % 3 + 1 : 4)
         let timeout = Duration.milliseconds(self.random.pick(50...1_500) + 4 * self.slowness.commitTime)
         let call = LeaseCall(

@@ -87,7 +87,7 @@ extension Simulation {
         try self.drive(controller, .propose(proposal.batch.encoded(), tag: proposal.tag))
     }
 
-    /// Whether the cluster has controllers of two successive releases, which is so in half of the runs.
+    /// Whether the cluster has controllers of two successive releases. This is true in half of the runs.
     var mixesReleases: Bool { self.options.seed.isMultiple(of: 2) }
 
     /// The version of the entries that a controller writes as the leader. With mixed releases, each second restart is an

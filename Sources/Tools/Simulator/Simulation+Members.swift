@@ -46,8 +46,7 @@ extension Simulation {
         try self.crash(controller)
         if self.random.chance(permille: 300) { return self.damageLog(of: controller) }
         self.report.totals[.lostDisks] += 1
-        // The other controllers reject a copy that lacks a start or a committed entry that they know of. The guarantees do not cover
-        // a recent copy that lacks a vote or another entry, so such a disk counts as lost too.
+        // The other controllers reject a copy of the disk if it lacks a start of the controller or a committed entry that they have recorded. The guarantees do not cover a recent copy that lacks a vote or an uncommitted entry. In all these cases, the simulation treats the disk as lost.
         let disk = controller.disk.durable
         guard let (copy, startCount) = controller.diskCopy, startCount == controller.startCount,
             !self.isOutdated(copy, of: controller), (copy.term, copy.votedFor) == (disk.term, disk.votedFor),
@@ -68,7 +67,7 @@ extension Simulation {
         self.report.totals[.damagedLogs] += 1
     }
 
-    /// Whether a controller knows that `controller` has acknowledged a committed entry that is not on this disk.
+    /// Whether any controller has recorded that `controller` acknowledged a committed entry that `disk` lacks.
     func isOutdated(_ disk: DurableState, of controller: SimulatedController) -> Bool {
         let last = max(disk.lastIndex, disk.snapshot?.index ?? 0)
         return self.controllers.contains { $0.acknowledged[controller.server.id] ?? 0 > last }

@@ -107,7 +107,7 @@ extension Simulation {
     /// The cluster has recovered from its faults at this time. The faults of programs continue.
     var healthyAt: UInt64 { self.healAt + 5_000 }
 
-    /// The `notAfter` of a new operation. A program has learnt the global time before, so its controller can be far behind.
+    /// The `notAfter` of a new operation. It is based on the cluster's newest global time, which a program can have received earlier. The program's current controller can be far behind that time.
     var timeLimitOfPrograms: GlobalTime { max(self.leases.globalTime, .startOfTests).advanced(byMilliseconds: 10_000) }
 
     func startPrograms() {
@@ -176,7 +176,7 @@ extension Simulation {
             self.ping(program)
             try self.drive(program, .timer)
         }
-        // A fault can follow each step. During its release, a program can only lose its controller.
+        // Choose a random fault after each step. While a program releases its lease, the only possible fault is the loss of its controller.
         let isRunning = program.endedAt == nil
         switch self.random.below(100) {
         case 0..<7 where isRunning:
@@ -444,7 +444,7 @@ extension Simulation {
             guard let endedAt = program.endedAt else { continue }
             let granted = UInt64(program.terms.duration.wholeMilliseconds) * 4
             let allowed = 5_000 + (program.isKilled && program.holding.hasRequestedLongGrant ? granted : 0)
-            // A standby that could not withdraw gets the lease when the tenure ends for which it has waited.
+            // A standby that could not withdraw still gets the lease when the other holder's tenure ends. So count the allowed time from the end of that tenure too.
             guard self.now > max(endedAt, self.healthyAt, program.standbyFor?.lastSeen ?? 0) + allowed,
                 controller.node?.machine.state.lease(program.key)?.holder == program.holder
             else { continue }

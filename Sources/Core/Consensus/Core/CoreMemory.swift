@@ -93,7 +93,7 @@ struct CoreHandle: ~Copyable {
 
     var isInPreVote: Bool { self.role == .candidate && self.core.pointee.candidate_state.in_pre_vote }
 
-    /// Makes a candidate's next election begin with a pre-vote. libraft would use one only for the first.
+    /// Makes a candidate's next election begin with a pre-vote. libraft would hold a pre-vote only before the candidate's first election.
     func returnToPreVote() { if self.role == .candidate { self.core.pointee.candidate_state.in_pre_vote = true } }
 
     var role: Role {

@@ -119,7 +119,7 @@ extension DurableState {
         let first = (state.snapshot?.index ?? 0) + 1
         history.append(state.entries.dropFirst(Int(first - state.firstIndex)), at: first)
         let configuration = history.newest.configuration
-        // A new controller has a larger id than all that it has received so far.
+        // A new controller may be missing from its own log. Its id is then larger than the ids of all members in that log.
         guard configuration[server] != nil || configuration.servers.allSatisfy({ $0.id < server }) else {
             throw RaftCoreError(
                 .badStart,

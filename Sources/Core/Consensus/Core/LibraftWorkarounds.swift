@@ -61,8 +61,7 @@ package struct LibraftWorkarounds: OptionSet, Hashable, Sendable {
 
     /// Sends each configuration entry at the beginning of a message.
     ///
-    /// libraft records the index of a message's first new entry as the index of a configuration in that message. If a later
-    /// leader replaces the entry, libraft would keep the configuration.
+    /// If a message contains a configuration, libraft stores it with the index of the message's first new entry. That index is wrong unless the configuration comes first. If a later leader then replaced the configuration entry, libraft would keep using the configuration.
     package static let changeFirst = LibraftWorkarounds(rawValue: 1 << 9)
     /// Before a follower appends a configuration, tells libraft that the previous one is committed.
     ///
@@ -76,8 +75,7 @@ package struct LibraftWorkarounds: OptionSet, Hashable, Sendable {
     package static let changeInOwnTerm = LibraftWorkarounds(rawValue: 1 << 11)
     /// Lets a controller vote even if it is not a voter in its own log.
     ///
-    /// The others can need its vote before it has received the entry that makes it a voter. libraft would refuse, and it would
-    /// also never forget the old leader. The cluster would have no leader.
+    /// The other controllers can need this controller's vote before it has received the entry that makes it a voter. libraft would refuse to vote, and would also never forget the old leader. The cluster would then have no leader.
     package static let standbyVotes = LibraftWorkarounds(rawValue: 1 << 12)
 
     package static let all = LibraftWorkarounds(rawValue: 1 << 13 - 1)

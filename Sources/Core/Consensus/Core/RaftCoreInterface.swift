@@ -6,8 +6,7 @@ package enum RaftCoreEvent: Sendable {
     case timeout
     /// A message has arrived. `from` is the server at the other end of the connection.
     case receive(Message, from: Server)
-    /// Append new entries to the log. A configuration must be the only one. Only a leader accepts this event. `RaftCore`
-    /// sets the terms of the entries.
+    /// Append new entries to the log. A configuration entry must be submitted alone. Only a leader accepts this event. `RaftCore` sets the terms of the entries.
     case submit([Entry])
     /// All entries up to this index are on this server's disk. The index must be larger than `RaftCore.persistedIndex`.
     ///

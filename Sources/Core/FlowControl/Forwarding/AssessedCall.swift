@@ -1,13 +1,13 @@
 package import HoldfastLeases
 
-/// A call, with what the local replica knows about its operations. A call without operations is a linearizable read.
+/// A call, together with the local replica's assessment of each operation. A call without operations is a linearizable read.
 package struct AssessedCall: Sendable {
     let call: LeaseCall
     /// One element for each operation, or one for the read.
     let assessments: [Assessment]
-    /// The claims of leases that another client holds, by their positions in the call.
+    /// For each claim of a lease that another client holds, that client's grant. The key is the position of the claim in the call.
     private(set) var held: [Int: Grant] = [:]
-    /// A log entry that the replica had applied.
+    /// The index of a log entry that the replica had already applied when it assessed the call.
     private(set) var appliedIndex: UInt64 = 0
 
     /// Assesses a call while there is no replica.

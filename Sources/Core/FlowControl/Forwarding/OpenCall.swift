@@ -37,7 +37,7 @@ struct OpenCall: Sendable {
     let timeout: Duration
     /// One element for each operation, or one for a read.
     var entries: [Entry]
-    /// The final outcome of each settled entry. For the others, the answer to the latest attempt.
+    /// The final outcome of each operation that has one. For each other operation, the answer to its latest attempt.
     var outcomes: [OperationOutcome]
     var openCount: Int
 
@@ -62,7 +62,7 @@ struct OpenCall: Sendable {
         self.request.operations.isEmpty ? nil : self.request.operations[position]
     }
 
-    /// Whether a result means that the operation has reached the log after its `notAfter`. Much later, that result is `forgotten`.
+    /// Whether a result means that the operation has reached the log after its `notAfter`. The result is then `expired`, or `forgotten` if the operation was very late.
     func isTooLate(_ position: Int, _ result: OperationResult?) -> Bool {
         result == .expired || result == .resolved(.forgotten) && self.operation(position)?.kind != .resolve
     }
@@ -100,8 +100,7 @@ struct OpenCall: Sendable {
 /// Identifies one attempt of one operation with a single number.
 struct Ticket: Hashable {
     static let positions = 1 << 10
-    /// Attempts are counted modulo this number. Mistaking an old answer for the latest one is safe, because the operation then
-    /// already counts as possibly applied.
+    /// Attempts are counted modulo this number, so the answer to an old attempt can be mistaken for the answer to the latest attempt. That is safe, because the operation then already counts as possibly applied.
     private static let attempts = 1 << 5
 
     let number: Int

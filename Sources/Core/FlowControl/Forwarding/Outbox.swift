@@ -3,20 +3,18 @@ import HoldfastFairness
 package import HoldfastLeases
 package import HoldfastUtilities
 
-/// The calls of one controller's clients, until each operation has an outcome. Decides when operations are sent to the leader.
+/// Stores the calls of one controller's clients until each operation has an outcome, and decides when operations are sent to the leader.
 ///
-/// This type has no side effects. After each change, the caller completes the calls of `takeFinished`. When `deadline` has passed, it
-/// sends the result of `takeSubmissions`. docs/contributing/architecture.md explains the rules under "Flow control".
+/// This type has no side effects. After each change, the caller completes the calls that `takeFinished` returns. When `deadline` has passed, the caller sends the result of `takeSubmissions`. docs/contributing/architecture.md explains the rules under "Flow control".
 ///
 /// An operation is sent again if its outcome is unknown or the leader has changed. It keeps its id, so the replicas apply it only once.
 /// If an earlier attempt may be in the Raft log, a rejection is reported as *unknown* (guarantee 3).
 package struct Outbox: Sendable {
-    /// Each rank has these limits for itself, so claims never take the space of due renewals.
+    /// These limits apply to each rank separately (see `Assessment.rank`), so claims never take the space of due renewals.
     package struct Limits: Sendable {
-        /// The number of operations in flight. Further ones wait. The default fills three log entries, so the leader notices a backlog.
+        /// The maximum number of operations in flight. Further operations wait. The default fills three log entries, so that the leader can detect a backlog.
         package var window = 12_288
-        /// Replaces `window` for the rank of claims; see `AdaptiveWindow`. A renewal cannot overtake claims that are in sockets or log
-        /// entries, so only as many are sent as the cluster answers promptly.
+        /// Replaces `window` for operations that rank as claims; see `AdaptiveWindow`. A renewal cannot overtake claims that are already in sockets or log entries. So the outbox sends only as many claims as the cluster answers promptly.
         package var claimWindow = 64...4_096
         /// The memory of all open operations, in bytes. Accounts share it fairly.
         package var bytes = 48 << 20
@@ -32,7 +30,7 @@ package struct Outbox: Sendable {
     }
 
     package static let longestTimeout = Duration.seconds(60)
-    /// How long a call waits after its deadline for outcomes that are on their way.
+    /// How long a call waits after its deadline for the outcomes of operations that are in flight.
     package static let grace = Duration.milliseconds(100)
     /// The shortest and the longest time between two searches for calls that are overdue or cancelled.
     private static let checkInterval = Duration.milliseconds(50)...Duration.milliseconds(250)
@@ -63,7 +61,7 @@ package struct Outbox: Sendable {
     private var memory = OperationClass.allCases.map { _ in AccountUsage() }
     private var retries = Heap<Retry>()
     private var claimWindow: AdaptiveWindow
-    /// The first and the latest answer to a claim since other claims began to wait for the current route.
+    /// The times of the first and of the latest answer to a claim, during the current backlog of claims. Nil if there is no backlog. A change of the route resets this value.
     private var claimBacklog: (firstAnswer: Uptime, lastAnswer: Uptime)?
     private var sequentialCallers = SequentialCallers()
     private var random: SeededGenerator
@@ -119,7 +117,7 @@ package struct Outbox: Sendable {
     package mutating func add(_ new: AssessedCall, now: Uptime) {
         self.lastCall += 1
         var call = OpenCall(new, number: self.lastCall, now: now)
-        // The replica may be behind, which is harmless unless it lacks a revoke that a client already knows of.
+        // The replica may be behind. It can still deny claims, unless it lacks a revoke that this controller has already confirmed to a client.
         let trustsReplica = self.route != nil && new.appliedIndex >= self.revokeIndex
         let wasIdle = call.batchedCaller.map { self.sequentialCallers.isIdle($0, now: now) } ?? true
         let isSequential = call.batchedCaller.map { self.sequentialCallers.begin($0, now: now) } ?? false
@@ -145,11 +143,9 @@ package struct Outbox: Sendable {
         self.store(call)
     }
 
-    /// Lets due renewals and repeated candidacies wait for others, so that they share a message and a log entry.
+    /// Returns the latest time at which to send an operation. Due renewals and repeated candidacies wait for other operations, so that they share a message and a log entry.
     ///
-    /// The delay counts from the previous message, so an idle controller adds none. Routine operations are sent ten times a second.
-    /// Late renewals of idle callers are sent fifty times a second. Those of a busy caller wait only as long as the number of calls in the
-    /// previous message justifies, so that a client that has fallen behind catches up again.
+    /// The delay counts from the previous message, so an idle controller adds no delay. Routine operations are sent ten times a second. Late renewals of idle callers are sent fifty times a second. For late renewals of a busy caller, the delay is proportional to the number of calls in the previous message. So a client that has fallen behind can catch up.
     private func sendBy(_ entry: OpenCall.Entry, timeout: Duration, callerWasIdle: Bool) -> Uptime {
         let (remaining, isRoutine): (UInt64, Bool)
         switch entry.assessment.urgency {
@@ -163,7 +159,7 @@ package struct Outbox: Sendable {
         let whenBusy =
             min(longest, entry.assessment.isSession ? .seconds(1) : Self.batchInterval) * min(self.lastSend.calls, 50)
             / 50
-        // This delay matters only just after another message, whose log entry brings the global time up to date.
+        // No allowance for an outdated global time is needed here. This delay applies only just after another message, whose log entry updates the global time.
         let shortest = min(min(.milliseconds(remaining), timeout) / 16, Self.shortBatchInterval)
         return self.lastSend.time
             + max(whenBusy, callerWasIdle ? shortest : .zero, isRoutine ? min(longest, Self.batchInterval) : .zero)
@@ -193,7 +189,7 @@ package struct Outbox: Sendable {
         self.claimBacklog = nil
         self.changeAllCalls { outbox, call in
             for position in call.entries.indices {
-                // The local queue answers everything, but another controller may have failed.
+                // Repeat only the operations that were sent to another controller, which may have failed. The local queue returns an outcome for every operation.
                 let isLost = isNewLeader && call.entries[position].phase == .sent(isLocal: false)
                 if isLost { call.entries[position].mayBeInLog = true }
                 if isLost || call.entries[position].phase == .paused { outbox.enqueue(position, of: &call) }
@@ -231,7 +227,7 @@ package struct Outbox: Sendable {
         return submissions
     }
 
-    /// Marks an operation as sent. Returns false if it has got an outcome instead.
+    /// Marks an operation as sent. Returns false if the operation got its final outcome instead and must not be sent.
     private mutating func beginAttempt(_ position: Int, of call: inout OpenCall, now: Uptime) -> Bool {
         let entry = call.entries[position]
         self.waiting[entry.rank.rawValue].charge(entry.assessment.bytes, to: call.request.account)
@@ -261,7 +257,7 @@ package struct Outbox: Sendable {
     private mutating func receive(_ outcome: OperationOutcome, _ ticket: Ticket, _ call: inout OpenCall, now: Uptime) {
         let (position, entry) = (ticket.position, call.entries[ticket.position])
         guard entry.isSent, ticket == call.ticket(position) else {
-            // This answers an earlier attempt. Only a result is valid for all attempts.
+            // This outcome belongs to an earlier attempt. Use it only if it contains a result, because a result is valid for all attempts.
             if case .applied(let result, _) = outcome, !call.isTooLate(position, result) {
                 self.settle(position, of: &call, outcome)
             }
@@ -271,7 +267,7 @@ package struct Outbox: Sendable {
         switch outcome {
         case .applied(let result, _)
         where call.isTooLate(position, result) && !entry.mayBeInLog && !entry.hasClientNotAfter && entry.attempts <= 6:
-            // The replica was so far behind that `notAfter` was too early. No attempt can be applied, so a later one is safe.
+            // The replica was so far behind that the chosen `notAfter` was too early. None of the previous attempts can be applied, so it is safe to try again with a later `notAfter`.
             call.request.operations[position].notAfter = .zero
             call.outcomes[position] = .rejected(Rejection(.deadlineExceeded))
         case .unknown:
@@ -368,8 +364,7 @@ package struct Outbox: Sendable {
         self.sequentialCallers.removeIdle(now: now)
     }
 
-    /// Whether an operation that ranks as a claim must be refused. The rest of a call that has begun may wait until its deadline,
-    /// unless that would hold back the answer to a due renewal.
+    /// Whether an operation that ranks as a claim has waited so long that it must be rejected. If a part of its call was already sent, the operation may wait until its deadline, unless that would delay the answer to a due renewal in the same call.
     private func hasWaitedTooLong(_ entry: OpenCall.Entry, since added: Uptime, hasCallBegun: Bool) -> Bool {
         let wait = self.timeBehindClaims(of: entry, since: added)
         // An early renewal must not wait among the claims until its lease ends. The holder's next attempt will rank as a due renewal.
@@ -377,7 +372,7 @@ package struct Outbox: Sendable {
         return !hasCallBegun && wait > Self.longestClaimWait + self.claimWindow.roundTrip * 4
     }
 
-    /// How long an operation has waited for the window of claims, while the leader answered others.
+    /// How long an operation has waited for space in `claimWindow` while the leader was answering other claims.
     ///
     /// Time in which the leader answers nothing does not count. The outbox would otherwise report an overload,
     /// and the client would stay here instead of trying another controller.
@@ -396,7 +391,7 @@ package struct Outbox: Sendable {
         }
     }
 
-    /// Calls `body` with the call of a ticket, unless it has finished or the operation has left `phase`.
+    /// Calls `body` with the call that a ticket belongs to. Does nothing if the call has finished, or if the operation is no longer in `phase`.
     private mutating func change(
         _ ticket: Ticket,
         in phase: OpenCall.Phase? = nil,

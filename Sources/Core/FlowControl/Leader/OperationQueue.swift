@@ -13,7 +13,7 @@ import HoldfastLeases
     package var extensions = 65_536
     package var claims = 32_768
     package var reads = 8_192
-    /// The space for results that accounts share. It is a little below the number at which replicas refuse all claims.
+    /// The number of stored results that all accounts share. It is a little below the number at which replicas reject all claims.
     package var storedResults = LeaseLimits.storedResults / 64 * 47
     /// The limit for `LeaseState.bytes`. The entries in flight can exceed it.
     package var stateBytes = LeaseLimits.defaultStateBytes

@@ -23,7 +23,7 @@ import HoldfastLeases
     /// The bytes that the queued operations would add to the state.
     private(set) var addedBytes = 0
     var results = StoredResultShares()
-    /// The accounts whose due renewals have not fitted into their turns. Only these lose leases to `extensionControl`.
+    /// The accounts whose due renewals have had to wait too long in the queue. `extensionControl` rejects renewals only for these accounts.
     var overloadedAccounts: Set<AccountID> = []
 
     var throughput = ThroughputEstimate()

@@ -39,8 +39,7 @@ package struct Proposer: Sendable {
 
     private var mayPropose: Bool { self.clock != nil && !self.isDraining }
 
-    /// Starts or stops the clock. Global time stops while there is no leader, so a new one continues from `globalTime`, the time
-    /// of its lease state.
+    /// Starts or stops the clock. Global time stops while there is no leader, so a new leader continues from `globalTime`, the time of its lease state.
     package mutating func statusChanged(
         _ status: NodeStatus,
         members: ClusterConfiguration,
@@ -71,8 +70,7 @@ package struct Proposer: Sendable {
         return waiting.submissions.isEmpty ? nil : self.add(waiting, clock: clock, now: now, date: date)
     }
 
-    /// Returns an empty entry, so that global time advances and leases expire. Returns nil while another entry is in flight, because
-    /// that one advances the time too.
+    /// Returns an empty entry, so that global time advances and leases expire. Returns nil while another entry is in flight, because that entry also advances the time.
     package mutating func tick(now: Duration, date: UInt64) -> Proposal? {
         guard let clock = self.clock, self.mayPropose, self.isIdle else { return nil }
         return self.add(SubmissionBatch(), clock: clock, now: now, date: date)

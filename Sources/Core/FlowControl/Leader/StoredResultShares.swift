@@ -1,7 +1,7 @@
 import HoldfastFairness
 import HoldfastLeases
 
-/// Shares the replicas' space for results among the accounts, so that one account cannot make them refuse the operations of all.
+/// Divides the replicas' space for results among the accounts. Otherwise one account could fill the space, and the replicas would reject the operations of all accounts.
 ///
 /// The replicated state does not record accounts. So the leader counts the operations that it has accepted, until their results expire.
 struct StoredResultShares: Sendable {

@@ -1,7 +1,6 @@
 /// How urgent an operation is and what it costs, according to one replica. This affects only when the operation is proposed, and never its result.
 ///
-/// An operation is *due* if it renews a lease after a quarter of its duration, revokes a held lease, or belongs to the controllers. Any
-/// other operation ranks as a claim, because a client can send any number of those.
+/// An operation is *due* if it renews a lease after a quarter of its duration, revokes a held lease, or belongs to the controllers. Any other operation ranks as a claim, because a client can send any number of such operations.
 package struct Assessment: Sendable, Hashable {
     /// Whether an operation can wait for others, to share a message and a log entry with them.
     package enum Urgency: Sendable, Hashable {
@@ -27,7 +26,7 @@ package struct Assessment: Sendable, Hashable {
     package var isSession = false
     /// For a renewal or a revoke, the token of the tenure. Otherwise 0.
     package var token: UInt64 = 0
-    /// How many bytes the operation would add to the state, and how many the state has.
+    /// `addedBytes` is how many bytes the operation would add to the state. `stateBytes` is the current size of the state.
     package var addedBytes = 0
     package var stateBytes = 0
 
@@ -44,7 +43,7 @@ package struct Assessment: Sendable, Hashable {
         self.init(operationClass ?? .read, bytes: operation?.approximateBytes ?? 64)
     }
 
-    /// The class with whose operations this one waits.
+    /// The class in whose queue this operation waits. An operation that is not due waits with the claims.
     package var rank: OperationClass { self.isDue ? self.operationClass : .claim }
 
     /// Sets `resultSeconds`. Call this again when the operation's `notAfter` has changed.
@@ -61,7 +60,7 @@ extension LeaseState {
     package func assess(_ operation: LeaseOperation?) -> Assessment {
         var assessment = Assessment(operation)
         guard let operation, let key = operation.command.key else { return assessment }
-        // Operators can also pin and revoke the leases of controllers, but cannot claim them.
+        // Only claims and extensions of the controllers' own leases are always due. Pins and revokes of these leases are assessed as usual, because operators can send them too.
         guard !(key.isSingularController && operation.kind.requestsLease) else { return assessment }
         assessment.isDue = false
         assessment.storedResults = self.results.count
@@ -83,7 +82,7 @@ extension LeaseState {
             assessment.urgency = .routine(self.remaining(end))
         }
         guard isHolder, operation.token?.rawValue ?? lease.token == lease.token else { return assessment }
-        // An operation that changes nothing would stay due, however often a client sends it.
+        // An operation that changes nothing must not count as due. Otherwise a client could send it any number of times with a high priority.
         guard self.canTakeEffect(operation, on: key, slot) else { return assessment }
         (assessment.isDue, assessment.token) = (operation.kind == .revoke, lease.token)
         guard let requested = operation.command.milliseconds, requested > 0, !lease.isInSession, !lease.isRevoking
@@ -92,7 +91,7 @@ extension LeaseState {
         let remaining = self.remaining(lease.end)
         (assessment.operationClass, assessment.remainingMilliseconds) = (.extend, remaining)
         assessment.isSession = key.isSession
-        // With longer grants, holders renew while more time is left. Claims and sessions never get such grants.
+        // When an overloaded cluster grants longer extensions, holders renew while more time is left. Claims and sessions never get longer grants.
         let percent = operation.kind == .extend && !key.isSession ? self.durationPercent : 100
         assessment.isDue = remaining * 400 / 3 / requested <= percent
         if assessment.isDue, lease.token <= self.tokenBySecond.previous.rawValue {

@@ -2,7 +2,7 @@
 // this tenure. Its candidacy can be long, because it is shortened when the tenure ends.
 
 extension LeaseState {
-    /// Makes a client a candidate for a held lease. If it is one already, it keeps its place. Returns nil, or the reason for a refusal.
+    /// Makes a client a candidate for a held lease. A client that already is a candidate keeps its position. Returns nil on success, and otherwise the reason for the rejection.
     mutating func addCandidate(
         _ holder: Holder,
         for key: LeaseKey,
@@ -21,7 +21,7 @@ extension LeaseState {
         var candidate = Candidate(holder: holder, end: limit, priority: priority, isStandby: isStandby)
         if let (index, old) = self.table.candidates.find(holder, for: key) {
             if self.tenureEnd(of: old) != nil {
-                // An earlier, short claim can arrive late. It must not cost a standby its place.
+                // An older, short candidacy can arrive late. It must not shorten the long candidacy of a standby, which would then lose its position.
                 if old.isStandby, case .time(let oldEnd) = old.end, case .time(let newEnd) = limit, newEnd < oldEnd {
                     (candidate.end, candidate.isStandby) = (old.end, true)
                 }
@@ -48,7 +48,7 @@ extension LeaseState {
         if priority > lease.priority, !lease.isRevoking, !lease.isPinned { self.markRevoking(slot) }
     }
 
-    /// Grants a free lease to the candidate with the highest priority. Of several, the one that has waited longest gets it.
+    /// Grants a free lease to the candidate with the highest priority. If several candidates have that priority, the one that has waited longest gets the lease.
     mutating func grantToBestCandidate(_ key: LeaseKey) {
         guard self.table.candidates.count > 0 else { return }
         self.removeEndedCandidacies(for: key)

@@ -38,11 +38,11 @@ extension LeaseState {
         self.apply(try LeaseBatch(decoding: bytes), answering: answering)
     }
 
-    /// Raises the tokens of a new cluster to the microseconds since 1970, because its files may have started a cluster before.
+    /// Raises `lastToken` in a new cluster to the number of microseconds since 1970. The same files may have started an earlier cluster, whose tokens must not be used again.
     ///
     /// - Parameter date: the leader's wall clock, in milliseconds since 1970.
     private mutating func startTokens(at date: UInt64) {
-        // Half of all tokens remain even if the clock is far ahead.
+        // Limit the value, so that half of all tokens remain available even if the clock is far ahead.
         self.lastToken = max(self.lastToken, FencingToken(min(date, FencingToken.largest / 2_000) * 1_000))
     }
 
@@ -60,8 +60,7 @@ extension LeaseState {
         }
         self.results.removeExpired(now: now)
         self.table.advance(to: now)
-        // Continue with the sessions that have ended with earlier entries. A replica that has restored a snapshot finds them in
-        // the expiry queue again, so they must come first on all replicas.
+        // First continue to end the sessions that expired or were revoked in earlier entries. A replica that has restored a snapshot finds these sessions in the expiry queue again, so all replicas must handle them before other leases.
         self.continueEndingSessions()
         while self.events.count < LeaseLimits.expiriesPerBatch, let slot = self.table.firstExpired(before: now) {
             precondition(

@@ -22,7 +22,7 @@ extension LeaseState {
             return .stored(known.outcome)
         }
         guard notAfter >= self.globalTime else {
-            // As the result of a late `resolve`, `forgotten` would seem to describe the operation that it asks about.
+            // A late `resolve` always gets `expired`. The client would mistake `forgotten` for the outcome of the operation that the `resolve` asks about.
             return .unstored(
                 operation.kind == .resolve || self.isStillStored(notAfter) ? .expired : .resolved(.forgotten)
             )

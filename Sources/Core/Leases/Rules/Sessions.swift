@@ -8,8 +8,7 @@ extension LeaseState {
         self.continueEndingSessions()
     }
 
-    /// Ends the leases of sessions that have ended, and then these sessions themselves. Stops when there are
-    /// `LeaseLimits.expiriesPerBatch` events, and continues with the next log entry. The other leases already count as free.
+    /// Ends the leases of sessions that have ended, and then these sessions themselves. Stops when there are `LeaseLimits.expiriesPerBatch` events, and continues with the next log entry. The leases that remain until then already count as free.
     mutating func continueEndingSessions() {
         while self.events.count < LeaseLimits.expiriesPerBatch, let session = self.table.endingSessions.min {
             let isRevoked = self.table.sessions[session.slot]?.isRevoked == true
@@ -22,7 +21,7 @@ extension LeaseState {
         }
     }
 
-    /// Call this before an operation, so that it finds the lease free even if `continueEndingSessions` has not reached it yet.
+    /// Ends a lease if its session has ended. Call this before an operation, so that the operation finds the lease free even if `continueEndingSessions` has not reached the lease yet.
     mutating func endTenureIfSessionHasEnded(_ key: LeaseKey) {
         guard !self.table.endingSessions.isEmpty, let slot = self.table.slot(of: key),
             let session = self.table.endedSession(of: slot)

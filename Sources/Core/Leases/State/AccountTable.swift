@@ -28,9 +28,9 @@ package struct OldToken: Sendable, Hashable, Codable {
 }
 
 package struct StoredModel: Sendable, Hashable, Codable {
-    /// The model in the keys of its leases.
+    /// The UUID that identifies the model in the keys of its leases.
     package var uuid: String
-    /// Identifies the model in grants. The first model has 0. A number is never used again, so old grants do not apply to a new model.
+    /// Identifies the model in the `models` of an account. The first model has the number 0. A number is never used again, so access to a removed model does not apply to a new model.
     package var number: UInt64
     /// Tenures up to this token belong to a removed model with the same UUID.
     package var tokensAbove: UInt64
@@ -48,7 +48,7 @@ package struct AccountTable: Sendable, Hashable, Codable {
     package internal(set) var version: UInt64 = 0
     package internal(set) var accounts: [String: StoredAccount] = [:]
     package internal(set) var models: [String: StoredModel] = [:]
-    /// By the name of the account.
+    /// The old tokens that are still valid. The key is the name of the account.
     package internal(set) var oldTokens: [String: OldToken] = [:]
 
     package init() {}

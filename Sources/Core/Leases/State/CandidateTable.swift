@@ -3,7 +3,7 @@ struct Candidate: Sendable {
     /// When the candidacy ends. A lease that the candidate gets ends then too.
     enum End: Sendable {
         case time(UInt64)
-        /// With the tenure of a session.
+        /// The candidacy ends when this tenure of a session ends.
         case session(slot: Int, token: UInt64)
     }
 

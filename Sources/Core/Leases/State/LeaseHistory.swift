@@ -1,4 +1,4 @@
-/// The latest tenures of a lease, as users see them.
+/// One tenure in the history of a lease, as users see it.
 package struct Tenure: Hashable, Sendable {
     package enum End: String, Hashable, Sendable {
         case expired, revoked
@@ -35,7 +35,7 @@ package struct Tenure: Hashable, Sendable {
 package struct LeaseHistory: Sendable {
     struct Entry: Hashable, Sendable {
         var event: LeaseEvent
-        /// In milliseconds since 1970.
+        /// When the event happened, in milliseconds since 1970.
         var date: UInt64
         /// See `Tenure.isReleased`.
         var isRelease = false
@@ -57,14 +57,14 @@ package struct LeaseHistory: Sendable {
         self.entries.append(Entry(event: event, date: date, isRelease: isRelease))
     }
 
-    /// Removes entries. Models get equal shares. Within a model, the last tenure of each lease is kept first, then the one before it, and so on.
+    /// Removes entries until `keptEntries` remain. Each model gets an equal share. Within a model, the latest tenure of each lease has the highest priority to be kept, then the second latest, and so on.
     private mutating func makeSpace() {
         var counts: [UInt64: Int] = [:]
         var models: [String: [(depth: Int, index: Int)]] = [:]
         for index in self.entries.indices.reversed() {
             let key = self.entries[index].event.key
             let hash = key.stableHash
-            // A tenure has two entries. Sessions come last, because each has a new name.
+            // A tenure has two entries. Sessions have the lowest priority, because each session has a new name and would always count as a latest tenure.
             models[key.model, default: []].append((key.isSession ? .max : counts[hash, default: 0] / 2, index))
             counts[hash, default: 0] += 1
         }

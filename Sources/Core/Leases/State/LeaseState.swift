@@ -20,9 +20,9 @@ package struct LeaseState: Sendable {
     package internal(set) var cursorBase: UInt64 = 0
     /// A secret, so that a client cannot compute the id under which an operation of another model is stored.
     var salt: UInt64 = 0
-    /// The version of this state's snapshots. It becomes 8 with the first unconfirmed grant or old token, and stays so.
+    /// The format version of this state's snapshots. It changes permanently to 8 when the state first contains an unconfirmed grant or an old token.
     var snapshotVersion = FormatVersion.leaseSnapshot
-    /// The rule of the log entry that is being applied; see `LeaseTable.unconfirmed`.
+    /// Whether the log entry that is being applied marks grants to candidates as unconfirmed; see `LeaseTable.unconfirmed`.
     var grantsNeedConfirmation = false
     /// The events of the log entry that is being applied. Empty between entries.
     var events: [LeaseEvent] = []
@@ -31,7 +31,7 @@ package struct LeaseState: Sendable {
     /// Statistics about extensions: how much time was left when a lease was extended, in seconds. Each controller
     /// collects its own values, and snapshots do not contain them.
     package internal(set) var extensionSlack = Distribution(bounds: Distribution.leaseSeconds)
-    /// The leases whose holders the latest log entry has asked to give them up, or the sessions of these leases. Snapshots omit this.
+    /// The leases that the latest log entry has marked as revoking, or the sessions of these leases. Snapshots omit this.
     package internal(set) var newlyRevoking: [LeaseKey] = []
     /// The `LeaseBatch.durationPercent` of the latest entry with operations. Snapshots do not contain it.
     var durationPercent = 100
@@ -138,7 +138,7 @@ extension LeaseState {
     /// The time is proportional to the size of the result, plus one search for each namespace of the model. For a long list, call
     /// this on a `frozen` copy in another thread, so that this state can apply log entries in the meantime.
     ///
-    /// With `search`, this can read all leases of the model. It then calls `shouldStop` regularly, and returns an incomplete list if that is true.
+    /// With `search`, this method can read all leases of the model. It then calls `shouldStop` regularly, and returns an incomplete list if `shouldStop` returns true.
     package func list(
         namespace: String? = nil,
         model: String? = nil,

@@ -216,7 +216,7 @@ struct LeaseTable: Sendable {
         return slot
     }
 
-    /// Records that the holder knows of its lease.
+    /// Records that the holder has claimed or extended its lease, so that pins protect the lease; see `unconfirmed`.
     mutating func confirm(_ slot: Int) {
         guard !self.unconfirmed.isEmpty, self.unconfirmed.remove(slot) != nil else { return }
         self.leases[slot].isPinned = self.pins[self.key(slot)] != nil

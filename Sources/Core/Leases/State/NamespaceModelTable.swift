@@ -6,7 +6,7 @@ struct NamespaceModelTable: Sendable {
     /// How many leases and pinned keys use each pair. The index is the number of the pair. When the count of a pair
     /// becomes 0, `release` removes the pair.
     private var uses: [Int] = []
-    /// The numbers of the pairs in use.
+    /// For each model, the numbers of its pairs that are in use.
     private var numbersByModel: [String: Set<Int>] = [:]
     private var free: [Int] = []
     private var numbers: [LeaseKey: Int] = [:]

@@ -10,7 +10,7 @@ struct SortedSlots: Sendable {
 
     /// None of these arrays is empty.
     private var leaves: [[UInt32]] = []
-    /// `position` first tries the position after this one, because leases with consecutive names often change together.
+    /// The position of the latest insertion or removal. `position` first tries the position after it, because leases with consecutive names often change together.
     private var last = (leaf: 0, index: 0)
 
     mutating func insert(_ slot: Int, at position: Position) {

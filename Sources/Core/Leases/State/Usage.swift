@@ -69,7 +69,7 @@ extension LeaseState {
             let new = Usage(leases: 1, bytes: Usage.bytes(of: key, holder.text))
             guard let slot = self.table.slot(of: key), !self.hasEnded(slot) else { return new }
             guard case .candidate = command, !self.table.isHeld(slot, by: holder) else {
-                // A revoke can be applied first. The claim then replaces the current holder's text.
+                // The lease is held now, but a revoke can be applied before this claim. The claim then replaces the text of the current holder.
                 let current = self.table.names.withTexts(at: self.table.leases[slot].names) { $1.count }
                 return Usage(bytes: max(holder.text.utf8.count - current, 0))
             }

@@ -10,7 +10,7 @@ struct LibraryRun: Sendable {
         var claimTime: TimeAmount
     }
 
-    /// Each contender needs one of a connection's 16,384 waits. The others remain for waits that the library has cancelled.
+    /// The maximum number of contenders that share a client. Each contender needs one of a connection's 16,384 waits. The remaining capacity is for waits that the library has cancelled.
     private static let contendersPerClient = 8_000
 
     private let options: LoadOptions
@@ -68,7 +68,7 @@ struct LibraryRun: Sendable {
 
     // MARK: Contenders
 
-    /// A task group would need minutes to end, because Swift searches the list of all children for each one that ends.
+    /// Starts an unstructured task for each contender. A task group would need minutes to end, because Swift searches the list of all children each time a child ends.
     private func startContenders(from start: Instant) async throws {
         for lease in 0..<self.options.leases {
             let begin =
@@ -88,7 +88,7 @@ struct LibraryRun: Sendable {
         }
     }
 
-    /// The distance between the first clients of two consecutive leases.
+    /// The difference between the indexes in `clients` at which the contenders of two consecutive leases begin.
     private var clientStride: Int { self.options.sharing == .perContender ? self.contendersPerLease : 1 }
 
     /// Takes the lease, and takes it again after each loss.

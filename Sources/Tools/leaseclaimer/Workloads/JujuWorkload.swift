@@ -47,7 +47,7 @@ final class JujuWorkload: Workload {
 
     var isDone: Bool { self.active == 0 }
 
-    /// After the end, a leadership also counts as lost if it has expired without an answer that says so.
+    /// After the end of the run, a leadership also counts as lost if it has expired and no answer has reported the loss.
     var statistics: Statistics {
         guard let end = self.endTime else { return self.counted }
         let margin = self.plan.claimTime - SafeTime.of(self.plan.claimTime)
@@ -145,7 +145,7 @@ final class JujuWorkload: Workload {
             self.counted.endGap(at: now)
         case .extended:
             slot.safeUntil = slot.began + safeTime
-            // A unit that renews after its safe time is always late, whatever the cluster does.
+            // Do not count a failure if the options make every unit renew after its safe time, because the cluster is not the cause then.
             if let previousEnd, now > previousEnd, self.plan.renewTime < safeTime { self.counted.extendsFailed += 1 }
             self.counted.extendsGranted += 1
             self.counted.endGap(at: now)
