@@ -116,7 +116,7 @@ private func runThread(_ argument: ThreadArgument) -> UnsafeMutableRawPointer? {
 /// Installs signal handlers that name the worker when the process crashes.
 func reportCrashes() { holdfast_attribute_crashes(nil) }
 
-/// Gives the current thread a separate stack for these handlers while `body` runs, so that they also work after a stack overflow.
+/// Gives the current thread a separate stack for the crash handlers while `body` runs, so that they also work after a stack overflow.
 func withSignalStack(_ body: () -> Void) {
     holdfast_add_signal_stack()
     defer { holdfast_remove_signal_stack() }

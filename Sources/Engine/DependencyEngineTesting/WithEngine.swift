@@ -41,7 +41,7 @@ public func withEngine<Result>(
                 await engine.fatalErrors.isEmpty
             else { continue }
             unexpected.withLock { $0 = .fatal(manifold: event.manifold, UnexpectedFailure(problem: problem)) }
-            // `body` may wait for something other than the engine, and then never gets the error.
+            // Print the problem too, because `body` may wait for something other than the engine, and would then never receive the error.
             print("ending the engine, because \(event.manifold) has failed unexpectedly: \(problem)")
             run.cancel()
             _ = await end(run, clock, realTime: .zero)
@@ -56,7 +56,7 @@ public func withEngine<Result>(
         run.cancel()
         let hadEnded = await !engine.fatalErrors.isEmpty
         let outcome = await end(run, clock, realTime: .zero)
-        // These errors say why a wait has failed.
+        // If a fatal error has ended the engine, throw that error, because it explains why the wait has failed.
         if hadEnded, case EngineError.ended = error { try outcome.get() }
         throw unexpected.withLock { $0 } ?? error
     }

@@ -14,7 +14,7 @@ extension EngineReport {
         return report
     }
 
-    /// Returns a copy in which one entry stands for all manifolds under a prefix, except for the prefixes on the way to `open`.
+    /// Returns a copy in which one entry replaces all manifolds under a prefix. The prefix `open` and the prefixes that contain it are not folded.
     ///
     /// The entry shows the first of these manifolds that is failing, or else the first that is not ready.
     public func foldingPrefixes(except open: String? = nil) -> EngineReport {
@@ -42,14 +42,14 @@ extension EngineReport {
         return report
     }
 
-    /// Returns a copy without those of the named manifolds that are ready and have not failed recently.
+    /// Returns a copy that omits each manifold in `names` if it is ready and has not failed recently.
     package func hidingHealthy(_ names: Set<String>) -> EngineReport {
         self.keeping { !names.contains($0.name) || $0.state != .ready || $0.lastError != nil || $0.abandoned > 0 }
     }
 
     /// Returns a copy with one manifold or prefix, everything that it needs, and everything that needs it. Deferred inputs are followed for only one step.
     ///
-    /// Throws `EngineError.unknownManifold` if the report has no such manifold.
+    /// - Throws: `EngineError.unknownManifold` if the report has no such manifold.
     public func focusing(on name: String) throws(EngineError) -> EngineReport {
         let focus = self[name].map { [$0] } ?? self.manifolds.filter { $0.name.hasPrefix("\(name)/") }
         guard !focus.isEmpty else { throw .unknownManifold(name) }

@@ -7,7 +7,9 @@ extension Engine {
     /// which order, and how long that would take.
     ///
     /// Nothing is stopped or started. The simulation runs on a copy of the engine's state, so it does not delay the
-    /// engine. A prefix stands for all manifolds under it. Throws `EngineError.unknownManifold` for any other name.
+    /// engine. A prefix stands for all manifolds under it.
+    ///
+    /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix.
     @concurrent
     public nonisolated func impact(_ name: String) async throws(EngineError) -> Impact {
         let (machine, now) = await self.snapshot()

@@ -136,7 +136,7 @@ public struct Timeline: Sendable, Hashable, Codable {
         case start
         /// The last restart, from the first stop or failure until the last manifold was ready.
         case bounce
-        /// The most recent part, with this length.
+        /// The period of this length that ends now.
         case last(Duration)
         /// The whole timeline.
         case whole

@@ -143,7 +143,7 @@ struct SlotsOption: ParsableArguments {
     @Option(help: "How many holders the lease can have at once, from 1 to 64. Use the same number in all commands.")
     var slots = 1
 
-    /// Returns the slot of a holder. If it has none, returns the first slot, whose result then says so.
+    /// Returns the slot that `holder` holds. If there is none, returns the first slot, so that the operation reports that the holder does not have it.
     func lease(_ lease: Lease, holder: String?, instance: String?, _ client: LeaseClient) async throws -> Lease {
         guard self.slots != 1 else { return lease }
         guard let holder else { throw LeaseClientError(.notValid, "--slots requires --holder") }
@@ -327,7 +327,7 @@ struct Revoke: ClusterCommand {
         return try self.options.print(result, done: "revoked")
     }
 
-    /// Revokes the lease as an operator, if its holder has the given name and any instance. Other accounts must name the instance.
+    /// Revokes the lease if its holder has the given name, whatever its instance is. Only an operator may do this. Other accounts must name the instance.
     private func revokeByName(_ client: LeaseClient) async throws -> LeaseResult? {
         guard self.holder != nil, self.instance == nil else { return nil }
         let requests = try self.options.lease.slots(self.slots.slots).map {

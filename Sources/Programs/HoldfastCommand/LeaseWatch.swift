@@ -54,7 +54,7 @@ struct Watch: ClusterCommand {
                 prefix: self.name ?? self.prefix,
                 after: self.after
             )
-            // The tokens in the printed state. The first changes can be older than this state.
+            // The tokens in the printed state. They are needed because the first changes from the cluster can be older than that state.
             var printed: [Lease: UInt64] = [:]
             if query.after == nil { (query.after, printed) = try await self.printState(self.state(client)) }
             while true {
@@ -96,7 +96,7 @@ struct Watch: ClusterCommand {
         }
     }
 
-    /// Reads the selected leases. The cursor is from before the first page.
+    /// Reads the selected leases. The returned cursor marks the moment before the first page was read.
     private func state(_ client: LeaseClient) async throws -> (leases: [LeaseStatus], cursor: String?) {
         if let lease = self.lease {
             let status = try await client.check(lease)

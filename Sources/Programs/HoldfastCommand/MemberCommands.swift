@@ -110,7 +110,7 @@ struct TransferCommand: ClusterCommand {
         // Check who leads even after a failed call, because the target can still win its election later.
         while id == nil ? leader.id == original : leader.id != id {
             guard .now < deadline else { return (leader.id, false) }
-            // If the wrong controller has won an election, holders need time to extend their leases before the next one.
+            // If the wrong controller has won an election, pause, so that holders can extend their leases before the next election.
             if exchange(&term, with: leader.term) != leader.term { try await Task.sleep(for: .seconds(3)) }
             do {
                 let connection = try await client.controller(leader.address)
@@ -181,7 +181,7 @@ struct CanStop: ClusterCommand {
             let canLookUp = missing == nil && statuses.contains(where: \.isReachable)
             let id = try UInt64(self.controller) ?? (canLookUp ? statuses.member(self.controller).id : nil)
             let check = missing.map(StopCheck.notYet) ?? StopCheck(stopping: id ?? 0, in: statuses)
-            // Only a controller that has answered itself has an applied index.
+            // `appliedIndex` is set only for a controller that has answered this client directly.
             let isIndirect = statuses.contains { $0.isReachable && $0.appliedIndex == nil }
             if period.isComplete(after: check, isIndirect: isIndirect, requested: start, now: .sinceBoot()) {
                 return (ExitStatus.success, id, nil)

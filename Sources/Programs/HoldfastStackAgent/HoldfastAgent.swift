@@ -11,7 +11,7 @@ struct HoldfastAgent: StackAgent {
     static let name = "holdfast-agent"
     static let version = programVersion
     static let pluginDirectory: String? = "/etc/holdfast-agent"
-    /// Only plugins can be essential.
+    /// This agent has no essential workers of its own. Only those from plugins can be essential.
     static let essentialWorkers: [String]? = []
 
     static func graph(_ settings: Setting<NoSettings>) -> Graph { Graph.programLeases }

@@ -3,7 +3,7 @@ import HoldfastAPIMessages
 import HoldfastCommandLineSupport
 import HoldfastJSON
 
-/// A command that starts or stops workers. `holdfast` has them in the group `engine`, and `holdfast-agent` under everyday names.
+/// A command that starts or stops workers. In `holdfast`, these commands are in the group `engine`. In `holdfast-agent`, they have everyday names.
 protocol ChangeCommand: AsyncParsableCommand {
     associatedtype Address: EngineAddress
 
@@ -52,7 +52,7 @@ extension ChangeCommand {
 
     private func stopStack() async throws {
         let outcome = self.options.outcome
-        // This fails with its own message if there is no agent.
+        // Request a report first, because this call fails with a suitable message if no agent runs.
         _ = try await outcome.progress()
         async let _: Void = {
             try await ContinuousClock().sleep(for: .seconds(3))

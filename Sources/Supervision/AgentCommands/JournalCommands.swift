@@ -28,7 +28,7 @@ extension JournalUnit {
     package func recentLines(_ parameters: [String: String]) async throws -> RecentLines? { nil }
 }
 
-/// The command `logs`, which shows an agent's entries in the journal, or else the lines that it remembers.
+/// The command `logs`, which shows an agent's entries in the journal. Without a journal, it shows the recent lines that the agent has stored.
 package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
     /// The name and the help.
     package static var configuration: CommandConfiguration {
@@ -53,7 +53,7 @@ package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
     @concurrent package func run() async throws {
         let recent = try await self.recentLines(after: 0)
         if let recent, recent.lines != nil { return try await self.print(recent) }
-        // Only the agent knows the unfinished lines. It can end while this command follows the journal.
+        // Unfinished lines are not in the journal, so read them from the agent. Ignore errors, because the agent can end while this command follows the journal.
         async let _: Void? = self.journal.follow ? try? self.print(recent) : nil
         try await self.journal.printEntries(
             of: self.worker,
@@ -214,7 +214,7 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
             separator: "\n",
             omittingEmptySubsequences: false
         )
-        // Indent further lines, so that they cannot pass for entries.
+        // Indent further lines, so that they cannot be mistaken for separate entries.
         try self.output.print(
             json: entry.json.description,
             text: lines.map { String($0).replacing("\t", with: "    ").replacingControlCharacters }.joined(
@@ -241,13 +241,13 @@ extension JournalEntry {
     fileprivate var message: String { self["MESSAGE"] ?? "" }
     fileprivate var isFromSystemd: Bool { self["_PID"] == "1" || self["_SYSTEMD_USER_UNIT"] == "init.scope" }
     fileprivate var processField: String { self["SYSLOG_PID"] == nil ? "_PID" : "SYSLOG_PID" }
-    /// The unit that the entry is about. Other programs can log under the agent's name, but not under a system unit's.
+    /// The unit that the entry is about. Other programs can log under the agent's name, but they cannot fake the name of a system unit.
     fileprivate var unit: String {
         let prefix = self.isFromSystemd ? "" : "_SYSTEMD_"
         return self["\(prefix)USER_UNIT"] ?? self["\(prefix)UNIT"] ?? "unknown"
     }
 
-    /// The id of the user if that is a user unit, which can have any name.
+    /// The id of the user if the entry comes from a user unit, because such a unit can have any name. Otherwise nil.
     fileprivate var unitOwner: String? { self["_SYSTEMD_USER_UNIT"] == nil ? nil : self["_UID"] }
 
     fileprivate var level: String {

@@ -53,7 +53,7 @@ struct WorkerProgress: Decodable {
         self.byName = Dictionary(report.manifolds.map { ($0.name, $0) }) { first, _ in first }
     }
 
-    /// Those of these workers and their dependents that ran at the time of an earlier report, and have stopped since.
+    /// Returns the workers that ran at the time of the `earlier` report and have stopped since. Considers only `names` and their dependents.
     func stopped(with names: [String], since earlier: WorkerProgress) -> [Worker] {
         var (affected, previousCount) = (Set(names), 0)
         while affected.count > previousCount {
@@ -83,7 +83,7 @@ struct WorkerProgress: Decodable {
         guard self.state == "running" else { return outcome(false, "does not run, because the agent is stopping") }
         switch worker.state {
         case "ready" where worker.label == "done": return outcome(true, "is done")
-        // A program without a probe is ready for a moment even if it fails at each start.
+        // A program must stay ready for a second. Without a probe, it is ready for a moment even if it fails at each start.
         case "ready":
             return worker.details?["pid"] != nil && worker.readyForMilliseconds ?? 0 < 1_000
                 ? nil : outcome(true, "is ready")
@@ -103,7 +103,7 @@ struct WorkerProgress: Decodable {
     }
 }
 
-/// Waits for the outcome of a change, and tells it in the command's text and exit status.
+/// Waits for the outcome of a change, and reports it in the command's output and exit status.
 struct OutcomeOptions<Address: EngineAddress>: ParsableArguments {
     @Flag(help: ArgumentHelp("Do not wait for the outcome.", visibility: Address.waitsForOutcomes ? .default : .hidden))
     var noWait = false
@@ -116,6 +116,8 @@ struct OutcomeOptions<Address: EngineAddress>: ParsableArguments {
         try await self.engine.address.response(.report, EngineRequest()).0.decoded()
     }
 
+    /// Waits for the outcome of a change to these workers, and prints it.
+    ///
     /// - Parameter before: the report from before the change.
     func report(_ workers: [String], since before: WorkerProgress, mustStop: Bool, summary: String? = nil) async throws
     {

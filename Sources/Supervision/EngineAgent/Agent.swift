@@ -16,7 +16,7 @@ public protocol Agent: SendableMetatype {
     static var name: String { get }
     /// The text for `--version` and the log.
     static var version: String { get }
-    /// The workers that must be ready before the agent is ready and healthy. Nil means all except those under a prefix and quarantinable ones.
+    /// The workers that must be ready before the agent is ready and healthy. Nil means all workers that are neither under a prefix nor quarantinable.
     static var essentialWorkers: [String]? { get }
     /// The plugins that are part of this program.
     static var plugins: [LinkedPlugin] { get }
@@ -34,27 +34,29 @@ public protocol Agent: SendableMetatype {
 
     /// Returns the factory for the metrics of the engine and of your code. `standard` serves them under `/metrics`.
     ///
-    /// Called once, before `graph`. An error ends the agent.
+    /// Called once, before `graph`.
+    ///
+    /// - Throws: Any error that prevents the creation of the factory. The agent then ends.
     static func metricsFactory(standard: any MetricsFactory) throws -> any MetricsFactory
 
-    /// Declares the workers. Each reload calls this again, and compares the result.
+    /// Declares the workers. Each reload calls this again, and compares the new graph with the previous graph.
     @GraphBuilder static func graph(_ settings: Setting<Settings>) throws -> Graph
 }
 
 extension Agent {
     /// The name of the type in lower case.
     public static var name: String { "\(Self.self)".lowercased() }
-    /// `0.0.0`.
+    /// The default is `0.0.0`.
     public static var version: String { "0.0.0" }
-    /// Nil.
+    /// The default is nil, which means all workers that are neither under a prefix nor quarantinable.
     public static var essentialWorkers: [String]? { nil }
-    /// Nil.
+    /// By default, the agent has no such directory.
     public static var pluginDirectory: String? { nil }
-    /// None.
+    /// By default, the agent has no linked plugins.
     public static var plugins: [LinkedPlugin] { [] }
     /// The default configuration.
     public static var engineConfiguration: EngineConfiguration { EngineConfiguration() }
-    /// Adds nothing.
+    /// By default, no metadata is added.
     public static var metadataProvider: Logger.MetadataProvider { Logger.MetadataProvider { [:] } }
     /// Returns `standard`.
     public static func logHandler(label: String, standard: any LogHandler) -> any LogHandler { standard }

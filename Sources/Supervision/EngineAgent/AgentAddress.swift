@@ -40,7 +40,7 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
         }
         let start = selection.isEmpty ? "" : "run 'start \(selection.joined(separator: " "))' in that stack, or "
         let remedy = folder == nil ? nil : "\(start)stop that agent first"
-        // Do not run next to a service with the same workers by mistake. Its directory exists only while it runs.
+        // Do not start by mistake while a service runs the same workers. The service's directory exists only while the service runs.
         if self.socket == nil, let other = folder == nil ? sockets.service : await sockets.runningAgent(stack: folder),
             access("\(other).lock", W_OK) == 0
         {
@@ -74,7 +74,7 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
         )
     }
 
-    /// Returns the socket of the nearest stack, or else of the service, and names it on standard error.
+    /// Returns the socket of the nearest stack, or else of the service. Prints to standard error which of them was chosen.
     ///
     /// The owner is set if the agent must belong to another user.
     private static func findAgent() async throws -> (path: String, owner: uid_t?)? {
@@ -118,14 +118,14 @@ struct LogsOption<Program: Agent>: JournalUnit {
 
     func recentLines(_ parameters: [String: String]) async throws -> RecentLines? {
         guard self.unit == nil else { return nil }
-        // The journal has the lines of a service even while that does not run.
+        // The journal contains the lines of a service even while the service does not run.
         let isService = self.address.socket == nil && Program.nearestStack == nil
         if isService, (try? await self.address.call(AgentMethod.health.rawValue, [:])) == nil { return nil }
         var recent = try await JSONDecoder().decode(
             RecentLines.self,
             from: Data(self.address.call(AgentMethod.logs.rawValue, parameters).result)
         )
-        // The service may have had other units before.
+        // Do not limit the lines to the current unit, because the service may have run in other units before.
         if isService { recent.unit = nil }
         return recent
     }
@@ -149,7 +149,7 @@ extension Agent {
         return (0...parts.count).reversed().map { "/" + parts.prefix($0).joined(separator: "/") }
     }
 
-    /// The current folder or the nearest one above it that declares programs. Nil if there is none, or if it is that of the service.
+    /// The nearest folder that declares programs, searching upwards from the current folder. Nil if there is none, or if it is the folder of the service.
     static var nearestStack: String? {
         let folder = Self.enclosingFolders.first {
             (try? PluginDirectory(path: $0).list(suffixes: ProgramFiles.suffixes))?.isEmpty == false

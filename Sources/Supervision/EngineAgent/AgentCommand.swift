@@ -132,7 +132,7 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
 // MARK: Options
 
 extension Agent {
-    /// People who run a stack rarely need these options, so only `--help-hidden` shows them.
+    /// The visibility of advanced options. People who run a stack rarely need them, so only `--help-hidden` shows them there.
     static var advancedVisibility: ArgumentVisibility { Self.runsStack ? .hidden : .default }
 }
 
@@ -192,7 +192,7 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
         self.stackFile?.deletingLastPathComponent().path ?? self.plugins.map(absolutePath)
     }
 
-    /// Nil for the service's own stack.
+    /// Where the stack is declared. Nil if the agent runs no stack, or the stack of the service.
     var stackLocation: StackLocation? {
         guard Program.runsStack, let directory = self.directory, !Program.isServiceFolder(directory) else { return nil }
         return realPath(of: directory).map {

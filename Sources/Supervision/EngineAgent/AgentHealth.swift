@@ -5,7 +5,7 @@ import HoldfastUtilities
 package struct AgentHealth: Sendable {
     /// Whether the start is complete: the essential workers are ready, on standby, or down because of a park.
     package let isReady: Bool
-    /// Whether the essential workers are ready or on standby. In a stack without essential programs, all that should run count.
+    /// Whether the essential workers are ready or on standby. If a stack has no essential programs, this applies to all programs that should run.
     let isHealthy: Bool
     /// The beginning of the status. A program can replace it with its own.
     package var summary: String
@@ -22,6 +22,8 @@ extension AgentHealth {
 }
 
 extension Engine {
+    /// Determines the health of the agent from a report.
+    ///
     /// - Parameter essential: the agent's own essential workers; see `Agent.essentialWorkers`.
     package func health(_ report: EngineReport, essential: [String]?, plugins: AgentPlugins? = nil) -> AgentHealth {
         let runsStack = plugins?.stack != nil
@@ -45,7 +47,7 @@ extension Engine {
         let own = essential?.flatMap { self.names(matching: $0) } ?? self.essentialByDefault(installed)
         let programs = plugins?.essentialWorkers.filter { !unrequested.contains($0) } ?? []
         let counted = programs.isEmpty && runsStack ? installed.map(\.name) : programs
-        // A program without a probe is ready for a moment even if it fails at each start.
+        // Find the programs that have been ready for less than a second. Without a probe, a program is ready for a moment even if it fails at each start.
         let justStarted = Set(
             installed.filter { ($0.generation == 1 || $0.attempt > 1) && $0.readyForMilliseconds ?? .max < 1_000 }.map(
                 \.name
@@ -88,7 +90,7 @@ extension Engine {
         return health
     }
 
-    /// One failing tenant should not make the agent unhealthy, so workers under a prefix count only if there are no others.
+    /// The workers that are essential if the agent names none. Workers under a prefix count only if there are no others, because one failing tenant should not make the agent unhealthy.
     private func essentialByDefault(_ installed: [ManifoldReport]) -> [String] {
         let workers = installed.filter { !self.isQuarantinable($0.name) }
         let outer = workers.filter { $0.prefix == nil }

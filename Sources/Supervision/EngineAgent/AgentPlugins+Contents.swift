@@ -20,7 +20,7 @@ extension AgentPlugins {
         var versions: [String: Version] = [:]
         var refused: [PluginReport.Refused] = []
         var warnings: [String] = []
-        /// What the programs lack on this machine. Only the command `check` shows it.
+        /// What the programs need but cannot find on this host. Only the command `check` shows this list.
         var missingParts: [String] = []
         /// All programs in the files, including rejected ones.
         var programNames: [String] = []
@@ -50,7 +50,7 @@ extension AgentPlugins {
             self.refused.sort { $0.name < $1.name }
         }
 
-        /// Declares the workers, and rejects the plugins that do not fit to the agent's `own` workers or to each other.
+        /// Declares the workers, and rejects the plugins that conflict with the agent's `own` workers or with each other.
         mutating func declare(
             beside own: Graph,
             in engine: Engine,
@@ -60,7 +60,7 @@ extension AgentPlugins {
             for (name, version) in self.versions {
                 guard let plugin = version.sharedObject else { continue }
                 do { self.versions[name]?.graph = try graph(plugin, name) } catch {
-                    // A running plugin must not get new settings without its new workers.
+                    // If the plugin already runs, fail the whole reload. Otherwise, its old workers would get the new settings.
                     guard self.previous[name] == nil else { throw error }
                     self.reject(name, PluginRejection(plugin: name, reason: .entryFailed("\(error)")))
                 }

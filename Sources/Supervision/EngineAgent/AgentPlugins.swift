@@ -52,7 +52,7 @@ package struct AgentPlugins: Sendable {
 
     /// The status for the agent's exit, if a program with `ends-stack` determines it.
     var exitStatus: Int32? {
-        // Tests that were interrupted have not passed.
+        // If the selected program has not ended by itself, the run has failed. For example, interrupted tests have not passed.
         let wasInterrupted = self.current.versions.values.flatMap(\.programs).contains {
             $0.declaration.endsStack && self.stack?.selection.contains($0.name) == true
         }
@@ -130,7 +130,7 @@ package struct AgentPlugins: Sendable {
                 contents.programNames += outline.map(\.name)
                 contents.declaredEssential += outline.filter(\.isEssential).map(\.name)
                 var programs = try ProgramFiles.read(file.bytes, path: file.path, directory: self.directory.path)
-                // `run migrate` has nothing left to do after that job.
+                // If the user has selected only one job, as in `run migrate`, the stack ends with that job.
                 if let index = programs.firstIndex(where: { $0.declaration.job && self.stack?.selection == [$0.name] })
                 {
                     programs[index].declaration.endsStack = true
@@ -170,7 +170,7 @@ package struct AgentPlugins: Sendable {
         }
     }
 
-    /// Returns the old version if there is one, because Swift code cannot be unloaded.
+    /// Loads a shared object. If a version of it is already loaded, returns that version, because Swift code cannot be unloaded.
     private func sharedObject(_ file: PluginFile, replacing old: Version?) throws -> Version {
         guard let loader = self.loader else {
             throw ConfigurationError("\(file.path): \(RemovedNames.problem(with: "NAME.so") ?? "")")

@@ -77,7 +77,7 @@ package struct AgentProcess: Sendable {
         if ServiceNotifier().watchdogTimeout != nil { holdfast_handle_crashes() }
     }
 
-    /// libdispatch logs with `syslog`, which blocks while the journal does not read. See findings/dispatch-thread-priority.sh.
+    /// Turns off the log of libdispatch. It uses `syslog`, which blocks while the journal does not read. See findings/dispatch-thread-priority.sh.
     package static func silenceDispatch() { setenv("LIBDISPATCH_LOG", "NO", 0) }
 
     /// Reads the settings for the start, and sets the log level.
@@ -133,7 +133,7 @@ package struct AgentProcess: Sendable {
                 self.logger.notice("stopped: \(reason)", metadata: ["event": "agent-stopped"])
                 ServiceNotifier().notify(.status(reason))
             } else if case .failedStops(let problems) = error, self.runsStack {
-                // The log already has a line about each of them.
+                // List only the names, because the log already has a line about each problem.
                 self.reportFailure("\(problems.keys.sorted().abbreviated()) did not stop cleanly")
             } else if let problem {
                 self.reportFailure(problem)
@@ -147,6 +147,8 @@ package struct AgentProcess: Sendable {
         }
     }
 
+    /// Logs why the agent has failed.
+    ///
     /// - Parameter problems: one problem in each line.
     private func reportFailure(_ problems: String) {
         for problem in problems.split(separator: "\n") {

@@ -7,7 +7,7 @@ import HoldfastAgentCommands
 struct StackLocation {
     /// The folder at the agent's start, without links.
     let folder: String
-    /// The path of the file, with its links. It can later lead to another folder.
+    /// The path of the file, with unresolved symbolic links. If a link changes later, the path leads to another folder.
     let file: String
 }
 
@@ -27,7 +27,7 @@ struct AgentSockets {
     /// The possible directories of a user's agents, best first.
     /// A job of cron has no `XDG_RUNTIME_DIR`, and a read-only container can often write only to /dev/shm.
     func directories(of user: uid_t = geteuid()) -> [String] {
-        // The containers of a pod share /dev/shm, but each has its own files.
+        // The containers of a pod share /dev/shm, but each has its own files. So the name includes the container's mount namespace.
         var mounts = stat()
         let container = stat("/proc/self/ns/mnt", &mounts) == 0 ? "-\(mounts.st_ino)" : ""
         let name = "\(self.program)-\(user)"
@@ -64,7 +64,7 @@ struct AgentSockets {
         return realPath(of: URL(filePath: file).deletingLastPathComponent().path)
     }
 
-    /// Whether this user runs a stack in this folder, or has run one from a file with any name that still exists.
+    /// Whether this user runs a stack in this folder. Also true if the user has run one there earlier and its file still exists, whatever the file's name is.
     func hasStack(in folder: String) -> Bool {
         self.sockets(of: geteuid(), stack: folder).contains { access($0, F_OK) == 0 || access("\($0).file", F_OK) == 0 }
     }
@@ -103,7 +103,7 @@ struct AgentSockets {
         return nil
     }
 
-    /// A killed agent leaves its socket behind, which then refuses connections.
+    /// Whether an agent accepts connections at `path`. The file alone is not enough, because a killed agent leaves its socket behind.
     static func isListening(_ path: String) -> Bool {
         var (address, status) = (sockaddr_un(), stat())
         guard lstat(path, &status) == 0, status.st_mode & S_IFMT == S_IFSOCK,

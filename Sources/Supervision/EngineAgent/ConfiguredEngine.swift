@@ -97,7 +97,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
 
     /// Reads the settings again, applies them, and describes the result. Changes nothing if it throws.
     ///
-    /// - Parameter path: the settings file to read if the agent has run without one. Otherwise it reads the same file as before, which must still exist.
+    /// - Parameter path: the settings file to read if the agent has run without a file so far. Otherwise, the agent reads the same file as before, which must still exist.
     package func reload(in process: AgentProcess, path: String? = nil) async throws -> String {
         let new = try LoadedSettings<Settings>(agent: process.name, path: self.settings.path ?? path)
         let (summary, warnings) = try await self.reload(new)
@@ -172,7 +172,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
             try control.plugins?.requireAll()
             let required = await control.engine.report().manifolds.flatMap(\.inputs).filter { $0.kind == .required }
                 .map(\.name)
-            // This is only a warning, because a worker can install others later.
+            // A missing worker causes only a warning, because another worker can still install it later.
             for name in Set(required + essentialWorkers).sorted()
             where (try? await control.engine.why(name).state) ?? .unknown == .unknown {
                 Terminal.printError("warning: no manifold of the graph provides \(name)")

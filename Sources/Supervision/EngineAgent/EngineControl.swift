@@ -19,13 +19,13 @@ package struct EngineControl: Sendable {
     package let engine: Engine
     /// Whether `engine fail` is allowed, for tests and drills.
     package var faultInjection = false
-    /// Stores parks and knows the crashes, if the agent has a directory for its state.
+    /// Stores parks and crashes, if the agent has a directory for its state.
     package var faults: FaultHistory?
     /// The plugins, if the agent has a directory for them.
     package var plugins: AgentPlugins?
-    /// The workers that only observe others. Their many inputs would clutter the graph, so it shows them only if they fail, or on request.
+    /// The workers that only observe others. Their many inputs would clutter the graph, so the graph shows these workers only if they fail, or on request.
     package var observers: Set<String> = []
-    /// Whether a bounce of a parked worker starts it. A controller refuses that.
+    /// Whether a bounce of a parked worker starts that worker. If false, as in a controller, the bounce is rejected.
     var bounceStartsParkedWorker = false
 
     var runsStack: Bool { self.plugins?.stack != nil }

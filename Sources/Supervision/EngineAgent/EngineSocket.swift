@@ -19,7 +19,7 @@ struct EngineSocket: Sendable {
     let logger: Logger
 
     private static let longestLine = 64 * 1_024
-    /// Further clients wait.
+    /// The maximum number of connections that are served at the same time. Further clients wait.
     private static let maximumConnections = 16
     /// The limits for parsing the engine's responses. The default limits are too low for long reports.
     private static let responseLimits = JSONLimits(maximumBytes: 64 << 20, maximumDepth: 256)
@@ -64,7 +64,7 @@ struct EngineSocket: Sendable {
 
     private func waitForRemoval() async throws {
         let events = inotify_init1(Int32(IN_CLOEXEC | IN_NONBLOCK))
-        // The removal changes the number of links, which is an attribute.
+        // Watch the attributes, because removing the file changes its number of links.
         if events >= 0, inotify_add_watch(events, self.path, UInt32(IN_ATTRIB | IN_MOVE_SELF)) >= 0,
             access(self.path, F_OK) == 0
         {
@@ -78,7 +78,7 @@ struct EngineSocket: Sendable {
         } else if events >= 0 {
             close(events)
         }
-        // The user may have reached the limit of inotify, or another attribute has changed.
+        // Fall back to polling. The user may have reached the limit of inotify, or the event may have been for another attribute.
         while access(self.path, F_OK) == 0 { try await EngineClock.real.sleep(for: .seconds(1)) }
     }
 

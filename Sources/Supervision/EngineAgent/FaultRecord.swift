@@ -3,7 +3,7 @@ import FoundationEssentials
 /// The crashes and parks that an agent remembers across restarts, and the rule for the quarantine.
 struct FaultRecord: Codable, Equatable, Sendable {
     struct Crash: Codable, Equatable, Sendable {
-        /// Counts the crashes, because the wall clock can go back.
+        /// The sequence number of the crash. It orders the crashes, because the wall clock can go back.
         var number: Int
         var time: Date
         /// The name of the worker, or the name of a plugin that was being loaded.
@@ -26,7 +26,7 @@ struct FaultRecord: Codable, Equatable, Sendable {
         self.crashes.append(
             Crash(number: (self.crashes.last?.number ?? 0) + 1, time: time, worker: worker, plugin: plugin)
         )
-        // Remove old crashes of the same origin first, so that the quarantine of other workers continues.
+        // Remove old crashes of the same worker or plugin first. Otherwise, they could push out the crashes that keep other workers in quarantine.
         let same = self.crashes.indices.filter {
             self.crashes[$0].worker == worker && self.crashes[$0].plugin == plugin
         }

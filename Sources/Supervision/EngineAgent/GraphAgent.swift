@@ -10,7 +10,7 @@ struct GraphAgent<Program: Agent>: Supervised {
     private let configured: ConfiguredEngine<Program.Settings>
     private let options: RunOptions<Program>
     private let address: SocketAddressOption<Program>
-    /// The link in the path of a stack can change, so its folder is determined only once.
+    /// Where the stack is declared. This is determined only once, because a symbolic link in its path can change.
     private let location: StackLocation?
     private let selection: [String]
     private let process: AgentProcess

@@ -78,7 +78,7 @@ struct JournalCatalog {
         return words.reduce(text) { $0.replacing($1.0, with: $1.1) }
     }
 
-    /// A hash of both names, because the catalogues of all programs on a host share one set of ids. Operators rely on it, so never change it.
+    /// Returns the `MESSAGE_ID` of an event. It is a hash of the names of the program and the event, because all programs on a host share one set of ids. Operators rely on these ids, so never change the hash.
     private func id(of event: String) -> String {
         var generator = SeededGenerator(seed: 0)
         for byte in "\(self.program) \(event)".utf8 {
@@ -87,7 +87,7 @@ struct JournalCatalog {
         return (0..<32).map { _ in String(generator.next() % 16, radix: 16) }.joined()
     }
 
-    /// Adds the id to an event. Adds the metadata to the message of any other line, because `journalctl` shows no other fields.
+    /// If the line is an event, adds its `MESSAGE_ID`. Otherwise, appends the metadata to the message, because `journalctl` shows only the message.
     static func prepare(_ line: inout LogLine, messageIDs: [String: String]) {
         line.metadata["worker"] = line.metadata.removeValue(forKey: "manifold")
         if let event = line.metadata["event"] {

@@ -66,7 +66,7 @@ package struct PluginDirectory: Sendable, Hashable {
     }
 }
 
-/// Returns the absolute path without symbolic links, or nil and `errno`.
+/// Returns the absolute path without symbolic links. On failure, returns nil and sets `errno`.
 package func realPath(of path: String) -> String? {
     guard let real = realpath(path, nil) else { return nil }
     defer { free(real) }
@@ -77,8 +77,7 @@ extension stat {
     /// Describes why other users can change the file, for example because of its permissions. Nil if only the current
     /// user and root can change it.
     fileprivate func writableByOthers(at path: String) -> String? {
-        // Container platforms mount configuration read-only, with any owner and mode.
-        // In the sandbox of a unit, a mount is read-only only for this process, so that does not count.
+        // Accept a read-only mount, because container platforms mount configuration read-only with any owner and mode. This does not apply in a systemd unit, whose sandbox can make a mount read-only for this process alone.
         var mount = statvfs()
         if getenv("INVOCATION_ID") == nil, statvfs(path, &mount) == 0, mount.f_flag & UInt(ST_RDONLY) != 0 {
             return nil
@@ -135,7 +134,7 @@ package struct PluginFile: Sendable {
     /// Identifies the content (FNV-1a).
     package let checksum: UInt64
 
-    /// Reads the file. Throws an error if this fails, if the file is not a regular one or is too large, or if it must be protected and other users can change it.
+    /// Reads the file. Throws an error if the file cannot be read, is not a regular file, or is too large. If the file must be protected, also throws if other users can change it.
     package init(
         _ name: String,
         in directory: PluginDirectory,

@@ -2,7 +2,7 @@ import DependencyEngine
 import Glibc
 import HoldfastUtilities
 
-/// A problem that can end without a change of the settings, so systemd tries again.
+/// A failed start whose cause can go away without a change of the settings. systemd therefore starts the agent again.
 struct StartError: Error, CustomStringConvertible {
     let description: String
 }
@@ -16,7 +16,7 @@ package enum ProcessLock {
         do { try await Self.acquire("\(directory)/agent.lock", for: directory) } catch is ConfigurationError {}
     }
 
-    /// Locks the file at `path`, or a new one if it was deleted. Waits briefly, because a killed process takes time to end.
+    /// Locks the file at `path`, and creates the file again if it was deleted. Waits briefly for the lock, because a killed process takes time to end.
     static func acquire(_ path: String, for resource: String, remedy: String? = nil) async throws {
         for _ in 0..<20 where try Self.otherOwner(of: path) != nil {
             try await EngineClock.real.sleep(for: .milliseconds(50))
@@ -29,7 +29,7 @@ package enum ProcessLock {
         )
     }
 
-    /// Tries to take the lock, and returns nil if this process has it.
+    /// Tries to take the lock. Returns the id of the process that holds it, or nil if this process now holds it.
     private static func otherOwner(of path: String) throws -> pid_t? {
         try Self.descriptors.withLock { descriptors in
             var status = stat()

@@ -3,9 +3,9 @@ import Glibc
 import HoldfastCAgent
 import HoldfastUtilities
 
-/// Tells a closed terminal from a request to reload, which both send SIGHUP. Thread-safe.
+/// Distinguishes a closed terminal from a request to reload. Both send SIGHUP. Thread-safe.
 ///
-/// The terminal must disappear at about the time of the signal. So an agent that has outlived its shell can still be reloaded.
+/// A SIGHUP stops the agent only if the terminal disappears at about the same time. So an agent that has outlived its shell can still be reloaded.
 struct TerminalWatch: Sendable {
     private let hadTerminal = !holdfast_ignored_hangups() && Self.hasTerminal
     private let lastSignal = Locked<ContinuousClock.Instant?>(nil)

@@ -75,7 +75,7 @@ final class GuardedProcess: Sendable {
             isRaw: program.hasRawOutput
         )
         let margin = outputLimit == nil ? log.console?.terminalMargin : nil
-        // Nobody can answer a pager in the pseudo-terminal.
+        // Turn pagers off, because the pseudo-terminal gets no input with which a user could close them.
         let defaults = margin == nil ? [:] : ["PAGER": "cat", "GIT_PAGER": "cat"]
         let launch = Launch(
             arguments: ([program.executable] + program.arguments).map { Array($0.utf8) },
@@ -158,7 +158,7 @@ final class GuardedProcess: Sendable {
         await state.changes().first { $0.id != nil || $0.outcome != nil }?.id
     }
 
-    /// Starts the guard. Unless the streams are separated, the program writes both to `.output`, which keeps their order.
+    /// Starts the guard. Unless `separatesStreams` is true, the program writes its standard output and standard error to `.output`, which keeps their order.
     private static func start(_ launch: Launch, separatesStreams: Bool, terminalMargin: Int?) async throws -> (
         requests: MessageSocket, reports: LineReader, streams: [StandardStream: LineReader]
     ) {

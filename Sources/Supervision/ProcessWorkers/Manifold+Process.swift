@@ -8,7 +8,7 @@ extension Manifold {
     /// `READY=1` as in sd_notify(3), and with `.liveness(.heartbeat(within:))`, it must keep sending `WATCHDOG=1`.
     ///
     /// A stop sends `Program.stopSignal`, waits for the time in `stopping(graceful:cancelled:)`, and then kills the program and all
-    /// its descendants. They are also killed if the agent is. `docs/agents/programs.md` is the guide.
+    /// its descendants. These processes are also killed if the agent is killed. `docs/agents/programs.md` is the guide.
     public static func process<each I: Input>(
         _ resource: Resource<Void>,
         needs input: repeat each I,

@@ -13,11 +13,11 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
 
     private var program: Program
     private let stopTime: Duration
-    /// How long the engine needs to end a program that never works.
+    /// The longest time until the engine has ended a program that never becomes healthy.
     private let timeToFail: Duration
     private let waitsForReady: Bool
     private let isJob: Bool
-    /// As for `lease run`, a program with a probe or an address should never end by itself.
+    /// Whether the program has a probe or a floating address. As in `lease run`, such a program should never end by itself.
     private let isService: Bool
     private var hasWatchdog = false
     private let process = Locked<GuardedProcess?>(nil)
@@ -108,7 +108,7 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
         }
         // `forwardReports` requests a restart, for which the engine first stops the dependents.
         if process.state.current.isLate { await context.stop.wait() }
-        // The engine does not count the end of a batch or of the whole stack as a failure, but other hosts must go first.
+        // Record a failure for the lease, so that other hosts get the lease first. This is needed because the engine does not count the end of a batch or of the whole stack as a failure.
         if !context.stop.isDraining, status != 0 || self.isService { context.stop.followsFailure = true }
         if self.isJob || self.program.onExit != nil, let hint = process.backgroundHint {
             context.logger.warning("it has \(hint)")

@@ -53,7 +53,7 @@ public struct Program: Sendable {
     private var executableInLine: String?
     /// Whether messages name the keys of a program file, instead of the properties of this type.
     package var isFromFile = false
-    /// If this is set, an end by itself is no failure. The function receives the exit status, and must shut the engine down.
+    /// If this is set, it is not a failure if the program ends by itself. The function receives the exit status, and must shut the engine down.
     package var onExit: (@Sendable (Int32) throws -> Void)?
     /// Waits until the program may start.
     package var acquirePermit: (@Sendable (PermitRequest) async throws -> any Permit)?
@@ -109,7 +109,7 @@ public struct Program: Sendable {
         return "it " + self.service().explain(cause) { self.isFromFile ? $0 : properties[$0] ?? $0 }
     }
 
-    /// Throws if the program could not run on this host, so that it does not take a lease from another one.
+    /// Throws if the program could not run on this host. Such a host must not take the lease from another host.
     func checkBeforeClaim() throws {
         if let (option, text) = self.service().problem() { throw ProgramError(description: "the \(option) \(text)") }
         guard self.acquirePermit != nil else {
@@ -138,7 +138,7 @@ public struct Program: Sendable {
         return "\(executable) is missing or not executable: \(remedy)"
     }
 
-    /// Throws if the program of a shell line does not exist. The shell would start, and so be ready for a moment.
+    /// Throws if the program of a shell line does not exist. Without this check, the shell would start, and the manifold would be ready for a moment.
     func checkShellLine() throws {
         guard self.executableInLine != nil, let (_, paths) = self.executablePaths,
             paths.allSatisfy({ access($0, F_OK) != 0 && errno == ENOENT }), let problem = self.missingFile
@@ -157,16 +157,16 @@ public struct Program: Sendable {
 
     /// Runs the program until it ends, for example in a `Manifold.job` or a probe, and logs its output with `Logger.current`.
     ///
-    /// Throws a `ProgramError` unless the exit status is 0. If the task is cancelled, sends the stop signal, kills all processes after
-    /// `stopTime`, and then throws `CancellationError`. If a lease covers the calling worker, the program gets its token, and ends before it does.
+    /// If the task is cancelled, this method sends the stop signal, and kills all processes after `stopTime`. If a lease covers the calling worker, the program gets the lease's token, and ends before the lease does.
+    ///
+    /// - Throws: `ProgramError` unless the exit status is 0, or `CancellationError` if the task is cancelled.
     public func run(logLevel: Logger.Level = .info, stopTime: Duration = .seconds(3)) async throws {
         _ = try await self.run(logLevel: logLevel, stopTime: stopTime, outputLimit: nil)
     }
 
     /// Runs the program until it ends, and returns its standard output as UTF-8 text. Logs only its standard error.
     ///
-    /// If the output has more than `outputLimit` bytes, kills the program and throws a `ProgramError`. The other errors are those
-    /// of `run(logLevel:stopTime:)`.
+    /// - Throws: `ProgramError` if the output has more than `outputLimit` bytes. The program is killed then. The other errors are those of `run(logLevel:stopTime:)`.
     public func run(outputLimit: Int, logLevel: Logger.Level = .info, stopTime: Duration = .seconds(3)) async throws
         -> String
     {
@@ -227,7 +227,7 @@ public struct Program: Sendable {
     }
 }
 
-/// An external program could not be started, or has ended when or how it should not.
+/// An external program could not be started, or has ended unexpectedly or unsuccessfully.
 public struct ProgramError: Error, Hashable, CustomStringConvertible {
     /// The exit status, or 128 plus the signal that ended the program. Nil if it is not known.
     public var status: Int32?

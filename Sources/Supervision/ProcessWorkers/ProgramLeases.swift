@@ -1,9 +1,9 @@
 package import DependencyEngine
 package import HoldfastUtilities
 
-/// What a program tells the code that waits for its lease.
+/// The information about a program that is needed to wait for its lease.
 package struct PermitRequest: Sendable {
-    /// How long the program can keep the lease if it never works.
+    /// The longest time for which the program can keep the lease if it never becomes healthy.
     package let timeToFail: Duration
     /// Returns why this host could not run the program now, or nil if it could. It can block.
     package let hostProblem: @Sendable () -> String?

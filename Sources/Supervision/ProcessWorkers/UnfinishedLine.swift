@@ -20,7 +20,9 @@ final class UnfinishedLine: Sendable {
     private let show: (@Sendable ([UInt8]) -> Void)?
     private let state = Locked(State())
 
-    /// - Parameter show: receives the line so far, or no bytes when it has ended. It must not block.
+    /// Creates an empty line.
+    ///
+    /// - Parameter show: receives the bytes of the line so far, or no bytes when the line has ended. It must not block.
     init(clock: EngineClock = .real, show: (@Sendable ([UInt8]) -> Void)? = nil) {
         (self.clock, self.show) = (clock, show)
     }
@@ -57,12 +59,12 @@ final class UnfinishedLine: Sendable {
 
     private func update(at time: EngineClock.Instant) {
         _ = self.clock.call(at: time) {
-            // The text is prepared on another thread, because that of the clock must not wait for it.
+            // Prepare the text on another thread, so that the clock's thread is not delayed.
             Task.detached(executorPreference: Engine.threads) { self.showIfDue() }
         }
     }
 
-    /// The lock keeps the calls of `show` in order.
+    /// Calls `show` if the line has been unfinished for long enough. The lock keeps these calls in order.
     private func showIfDue() {
         let later = self.state.withLock { state -> EngineClock.Instant? in
             if let time = state.showTime, !state.bytes.isEmpty, self.clock.now < time { return time }

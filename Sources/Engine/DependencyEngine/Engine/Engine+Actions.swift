@@ -22,7 +22,7 @@ extension Engine {
             case .cancel(let id): self.slots[id].handle?.cancel()
             case .abandon(let id), .ended(let id):
                 if let handle = self.slots[id].handle.take() {
-                    // A worker that has ended has already left its coverages, so this affects only an abandoned one.
+                    // A worker that has ended has already left its coverages, so this loop affects only abandoned workers.
                     for coverage in handle.coverages { coverage.abandon(handle) }
                     self.ended.workers.append(handle)
                 }

@@ -4,13 +4,16 @@ import HoldfastUtilities
 extension Engine {
     /// Adds the manifolds of a graph. If the engine is running, it starts them in dependency order.
     ///
-    /// The providers of their inputs can be installed later. If the graph is not valid, or one of its names or prefixes is in use,
-    /// this method throws an error and adds nothing. It does not wait for the workers.
+    /// The providers of their inputs can be installed later. This method does not wait for the workers.
+    ///
+    /// - Throws: `InstallError` if the graph is not valid, or if one of its names or prefixes is in use. Nothing is added then.
     public func install(_ graph: Graph) throws(InstallError) {
         self.apply(try self.machine.plan(installing: graph, owner: .runTime))
     }
 
     /// Adds a graph that consists of these manifolds.
+    ///
+    /// - Throws: `InstallError`, like the method that takes a `Graph`.
     public func install(_ manifolds: [Manifold]) throws(InstallError) { try self.install(Graph(manifolds)) }
 
     /// Adds a prefix, or makes its workers match `graph`. Does not wait for them.
@@ -18,7 +21,9 @@ extension Engine {
     /// As in a reload, workers with the same inputs and settings keep running. Prefixes that were installed separately under this one stay
     /// as they are. If `graph` contains several prefixes, each invalid one keeps its old workers; see `GraphChanges.rejected`.
     ///
-    /// Throws the errors of `graph` and `InstallError`, and then changes nothing. A prefix of the main graph or of a plugin cannot be updated.
+    /// A prefix of the main graph or of a plugin cannot be updated.
+    ///
+    /// - Throws: `InstallError`, or the error of `graph`. Nothing is changed then.
     @discardableResult
     public nonisolated func update(
         prefix: String,
@@ -29,7 +34,9 @@ extension Engine {
         try await self.update(prefix, to: Graph(prefix: prefix, fileID: fileID, line: line, graph))
     }
 
-    /// The same call for a single manifold, where Swift does not apply the builder; see findings/result-builder-skipped-in-pack-closure.sh.
+    /// Updates a prefix that has a single manifold. This overload is needed because Swift can skip the result builder for such a closure; see findings/result-builder-skipped-in-pack-closure.sh.
+    ///
+    /// - Throws: `InstallError`, or the error of `manifold`. Nothing is changed then.
     @_documentation(visibility: internal) @_disfavoredOverload @discardableResult
     public nonisolated func update(
         prefix: String,
@@ -46,10 +53,9 @@ extension Engine {
 
     /// Removes a manifold, or a prefix with everything that its declaration contains, and waits until their workers have ended.
     ///
-    /// A worker or a request can remove its own tenant. The tenant then waits for the caller, so this method returns while its workers still run.
+    /// A worker or a request can remove its own tenant. The tenant cannot stop before that caller has finished, so this method then returns while the tenant's workers still run.
     ///
-    /// Throws `InstallError` for an unknown name, and for a prefix of the main graph or of a plugin. If a worker does not stop cleanly,
-    /// it is still removed, and this method throws `EngineError.failedStops`.
+    /// - Throws: `InstallError` for an unknown name, and for a prefix of the main graph or of a plugin. `EngineError.failedStops` if a worker does not stop cleanly. That worker is still removed.
     public func uninstall(_ name: String) async throws {
         let plan = try self.machine.plan(removing: name)
         let workers = plan.previous.compactMap { self.slots[$0].handle }

@@ -11,10 +11,12 @@ extension Engine {
     }
 
     /// Restarts the manifold that provides `resource`, like the method that takes a name.
+    ///
+    /// - Throws: `EngineError.unknownManifold` if the name of the resource is neither a manifold nor a prefix.
     public func bounce<Value>(_ resource: Resource<Value>) throws(EngineError) { try self.bounce(resource.name) }
 
     /// Stops a manifold, and keeps it stopped until `resume(_:)` is called. The workers that received its output as a
-    /// required or optional input stop first. The park of a prefix also holds the workers that are added under it later.
+    /// required or optional input stop first. If `name` is a prefix, workers that are added under it later are parked too.
     ///
     /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix, which stands for all manifolds under it.
     public func park(_ name: String) throws(EngineError) {
@@ -24,7 +26,7 @@ extension Engine {
     /// Allows a parked manifold to start again, whether it was parked on request or because of an error. The engine
     /// then treats it as if it had not failed before. Does nothing if the manifold is running.
     ///
-    /// For a parked prefix, this ends only the park of the prefix. Any other prefix stands for all manifolds under it.
+    /// If `name` is a parked prefix, this method ends only the park of that prefix. A prefix that is not parked stands for all manifolds under it.
     ///
     /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix, and `EngineError.notReady` if it is under a parked prefix.
     public func resume(_ name: String) throws(EngineError) {
@@ -36,6 +38,8 @@ extension Engine {
     ///
     /// The error is classified like an error of the worker (see `Manifold.classifying(_:)`), which may take some time.
     /// If the manifold restarts in the meantime, the new worker is not affected. A prefix stands for all manifolds under it.
+    ///
+    /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix.
     public func fail(_ name: String, _ error: any Error) async throws(EngineError) {
         for worker in try self.workers(called: name) {
             let failure = await Self.classify(error, worker.manifold.classify)
@@ -49,7 +53,7 @@ extension Engine {
         self.parkReason = reason
     }
 
-    /// Returns a function for each external program that runs under this name or prefix. It sends a signal to the program.
+    /// Returns a function for each external program that runs under this name or prefix. Each function sends a signal to its program.
     package func signalSenders(of name: String) throws(EngineError) -> [@Sendable (Int32) -> Bool] {
         try self.workers(called: name).compactMap { $0.tasks.state.withLock { $0.sendSignal } }
     }
@@ -58,9 +62,9 @@ extension Engine {
         self.machine.ids[name].flatMap { self.machine.nodes[$0].manifold }?.isQuarantinable == true
     }
 
-    /// Returns the names whose saved parks a request changes; see `parkReason`. Throws the errors of the request.
+    /// Returns the names whose saved parks `request` would change; see `parkReason`. Throws the error that the request itself would throw.
     ///
-    /// An agent saves the parks of quarantinable workers, and of the prefixes that contain one.
+    /// An agent saves the parks of quarantinable workers, and of the prefixes that contain such a worker.
     package func savedParks(changedBy request: OperatorRequest, name: String) throws(EngineError) -> [String] {
         let workers = self.names(matching: name).filter(self.isQuarantinable)
         return switch try self.machine.message(for: request, name: name) {

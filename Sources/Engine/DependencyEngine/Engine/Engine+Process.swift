@@ -7,7 +7,7 @@ extension Engine {
     /// After another signal at least a second later, workers stop without finishing their current work.
     ///
     /// The exit status is 0 after a clean shutdown. After a failed stop or an error that ends the engine, it is `EngineError.exitStatus`.
-    /// If a worker crashes the process, a line on standard error names it.
+    /// If a worker crashes the process, a line on standard error names that worker.
     ///
     /// To run the engine together with other services, use a `ServiceGroup` and call `exit` with
     /// `EngineError.exitStatus`.
@@ -21,11 +21,13 @@ extension Engine {
     /// The threads of the workers. Tasks on them continue even if other code blocks all of Swift's threads.
     package static var threads: any TaskExecutor { WorkerThreads.shared }
 
-    /// Whether `runAndExit` has received a signal, so that another one forces the shutdown.
+    /// Whether `runAndExit` has received a signal. If so, another signal forces the shutdown.
     package static var hasReceivedSignal: Bool { Self.firstSignal.withLock { $0 != nil } }
 
     private static let firstSignal = Locked<ContinuousClock.Instant?>(nil)
 
+    /// Runs the engine until it ends or a signal shuts it down, and then ends the process.
+    ///
     /// - Parameter flush: called before `finish`, without a time limit. A signal cancels it.
     /// - Parameter finish: called when the engine has ended. Returns the exit status.
     package nonisolated func runAndExit(
@@ -74,8 +76,7 @@ extension Engine {
         Task.detached(priority: self.callerPriority) { EngineThread.shared.cancel(exiting) }
     }
 
-    /// Ends the process with the result of `finish`. If that or a function that was registered with `atexit` blocks, ends it after
-    /// 5 seconds, with `status` if there is no result.
+    /// Ends the process with the exit status that `finish` returns. If `finish` or a function that was registered with `atexit` blocks, the process ends after 5 seconds. The exit status is `status` if `finish` has not returned by then.
     private nonisolated func endProcess(_ status: Int32, _ finish: @escaping @Sendable () async -> Int32) {
         let known = Locked(status)
         _ = EngineThread.shared.call(after: .seconds(5)) { exitProcessImmediately(known.withLock { $0 }) }

@@ -38,7 +38,9 @@ extension Engine {
     }
 
     /// Returns when the providers of all given inputs are ready at the same time. Inputs for a `ResourceGroup` are
-    /// ignored. Throws the same errors as the method that takes names.
+    /// ignored.
+    ///
+    /// - Throws: The same errors as the method that takes names.
     public func ready<each I: Input>(_ input: repeat each I, within limit: Duration? = nil) async throws {
         var names: [String] = []
         for one in repeat each input { names += one.edges.filter { !$0.isGroup && $0.isDependency }.map(\.name) }

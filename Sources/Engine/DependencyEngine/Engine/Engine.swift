@@ -22,7 +22,7 @@ public actor Engine: Service {
         var output: (any Output)?
         /// Whether other workers may use `output`.
         var isPublished = false
-        /// Those of `waiters` that wait for the end of `handle`.
+        /// The ids of the `waiters` that wait for the end of `handle`.
         var endWaits: [UInt64] = []
     }
 
@@ -41,17 +41,17 @@ public actor Engine: Service {
     nonisolated let events = EventBroadcast()
     private nonisolated let mailbox = Mailbox()
     private var timer = DeadlineTimer()
-    /// Changes after each turn; see `changes()`.
+    /// Changes after each turn of the `Mailbox`; see `changes()`.
     private nonisolated let turns = OutputCell(name: "turns")
     /// Returns why a quarantinable manifold with this name and origin must be installed as parked. Must not block.
     /// A name that ends with a slash stands for a prefix.
     var parkReason: (@Sendable (String, String?) -> String?)?
-    /// The workers that need a task.
+    /// The new workers whose tasks have not been created yet.
     var unlaunched: [WorkerHandle] = []
     private let launches = AsyncStream.makeStream(of: [WorkerHandle].self)
     var waiters: [UInt64: Waiter] = [:]
     var readyWaits = ReadyWaits()
-    /// Those of `waiters` that wait for `Condition.settled`.
+    /// The ids of the `waiters` that wait for `Condition.settled`.
     var settleWaits: [UInt64] = []
     /// In a test, the real time after which a wait fails with an explanation.
     package var testWaitLimit: Duration?
@@ -110,9 +110,7 @@ public actor Engine: Service {
     /// Runs the manifolds until a shutdown is requested or an error ends the engine. Returns when all workers have
     /// ended or were abandoned. Start functions and workers inherit the caller's task-local values.
     ///
-    /// Throws an `EngineError` if an error has ended the engine, or a worker has not stopped cleanly.
-    /// Also throws one if the configuration is not valid, or
-    /// if this method was already called.
+    /// - Throws: `EngineError` if an error has ended the engine, a worker has not stopped cleanly, the configuration is not valid, or this method was already called.
     public func run() async throws {
         guard !self.hasRun else { throw EngineError.alreadyRun }
         if let problem = self.machine.configuration.problem { throw EngineError.badConfiguration(problem) }
@@ -260,7 +258,7 @@ extension Engine {
         self.endTurn()
     }
 
-    /// Adds a slot for each new name. If the name uses the index of an earlier one, its slot replaces the old one.
+    /// Adds a slot for each new name. If a new name reuses the index of a released name, the new slot replaces the old slot.
     private func addSlots() {
         if self.machine.nodes.count > 2 * self.slots.count { self.slots.reserveCapacity(self.machine.nodes.count) }
         for id in self.machine.takeAddedIDs() {

@@ -85,8 +85,7 @@ public struct EngineClock: Clock {
     }
 }
 
-/// A clock of a test that can call functions itself. The engine uses this for its own timers. So the number of tasks that
-/// sleep on the clock does not depend on the engine.
+/// A test clock that can call a function at a deadline. The engine uses such calls for its own timers, so these timers do not count as tasks that sleep on the clock.
 package protocol CallingClock: Clock where Duration == Swift.Duration {
     /// Calls `body` when the clock has reached `deadline`.
     ///

@@ -79,7 +79,7 @@ final class EventBroadcast: Sendable {
 struct LogEntry: Sendable {
     let event: EngineEvent
     let recorded: [FlightLine]
-    /// These replace the event's own level and text.
+    /// If `level` and `message` are set, they replace the event's own level and text.
     var level: Logger.Level?
     var message: String?
 

@@ -55,7 +55,7 @@ struct DeadlineTimer {
         self.call = clock.call(at: deadline) { fire(deadline) }
     }
 
-    /// Call this after the timer has fired at `deadline`. Until then, `set` ignores all later times.
+    /// Records that the timer has fired at `deadline`. The engine must call this method each time, because `set` ignores all later deadlines while the timer still counts as set.
     mutating func fired(at deadline: Duration) {
         if self.deadline == deadline { self.deadline = nil }
     }

@@ -113,12 +113,12 @@ public struct InputValues: Sendable {
     /// A manifold has few inputs, so a linear search is faster than a dictionary. An optional input has no entry if its provider
     /// was not ready.
     let entries: [Entry]
-    /// Storing the engine itself would be slower, because all threads would change its reference count.
+    /// The worker that starts, through which the inputs reach the engine. Storing the engine itself would be slower, because all threads would change its reference count.
     let worker: WorkerHandle
 
     var engine: Engine { self.worker.engine }
 
-    /// The name in the engine of an input that the manifold has declared as `name`.
+    /// Returns the full name of the input that the manifold has declared as `name`.
     func fullName(of name: String, isGroup: Bool = false) -> String {
         guard self.worker.manifold.prefix != nil else { return name }
         return self.worker.manifold.edges.first { $0.declaredName == name && $0.isGroup == isGroup }?.name ?? name

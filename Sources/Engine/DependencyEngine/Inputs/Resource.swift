@@ -24,13 +24,15 @@ public struct Resource<Value: Sendable>: Input, Hashable {
     /// restarts. The start function receives `Deferred<Value>`.
     public var after: DeferredInput<Value> { DeferredInput(resource: self, isAfter: true) }
 
-    /// The resource of this name in the graph with this prefix, for use outside that graph.
+    /// Returns the resource with this name under `prefix`. Use the result to refer to the resource from outside the graph with that prefix.
     public func under(_ prefix: String) -> Resource { Resource("\(prefix)/\(self.name)") }
 
     /// One required dependency on the provider.
     public var edges: [InputEdge] { [InputEdge(name: self.name, kind: .required, valueType: Value.self)] }
 
     /// Returns the provider's value.
+    ///
+    /// - Throws: `InputError.notAvailable` if `values` has no value of the provider.
     @_documentation(visibility: internal)
     public func received(from values: InputValues) throws(InputError) -> Value {
         guard let value = values.value(of: self.name, as: Value.self) else { throw .notAvailable(self.name) }
@@ -48,7 +50,7 @@ public struct OptionalInput<Value: Sendable>: Input, Hashable {
     /// One optional dependency on the provider.
     public var edges: [InputEdge] { [InputEdge(name: self.resource.name, kind: .optional, valueType: Value.self)] }
 
-    /// Returns the provider's value, or nil if the provider is not ready.
+    /// Returns the provider's value, or nil if the provider is not ready. Never throws.
     @_documentation(visibility: internal)
     public func received(from values: InputValues) throws(InputError) -> Value? {
         values.value(of: self.resource.name, as: Value.self)
@@ -74,6 +76,8 @@ public struct DeferredInput<Value: Sendable>: Input, Hashable {
     }
 
     /// Returns a handle to the provider's current and future values.
+    ///
+    /// - Throws: `InputError.notAvailable` if `values` has no handle for the provider.
     @_documentation(visibility: internal)
     public func received(from values: InputValues) throws(InputError) -> Deferred<Value> {
         let provider = values.fullName(of: self.resource.name)
@@ -89,8 +93,7 @@ public struct DeferredInput<Value: Sendable>: Input, Hashable {
 
 /// The engine that runs the manifold, for a worker that installs, restarts or reports on other manifolds.
 ///
-/// This input is always available and does not depend on another manifold. The worker can use the values of tenants
-/// through the engine, so a shutdown stops it before the workers under prefixes, unless they need it.
+/// This input is always available and does not depend on another manifold. A worker with this input can use the values of tenants through the engine. So a shutdown stops this worker before the workers under prefixes, unless those workers need it.
 ///
 /// A worker may store the engine. The start function must not wait until its own manifold is
 /// ready, because that happens only after the start function has returned. The worker's method `run` must not wait until
@@ -99,7 +102,7 @@ public struct EngineInput: Input, Hashable {
     /// One entry that refers to no manifold.
     public var edges: [InputEdge] { [.engine] }
 
-    /// Returns the engine that runs the manifold.
+    /// Returns the engine that runs the manifold. Never throws.
     @_documentation(visibility: internal)
     public func received(from values: InputValues) throws(InputError) -> Engine { values.engine }
 }
@@ -140,7 +143,7 @@ public struct GroupInput<Value: Sendable>: Input, Hashable {
         [InputEdge(name: self.group.name, kind: .optional, valueType: Value.self, isGroup: true)]
     }
 
-    /// Returns the members' values, ordered by the members' names.
+    /// Returns the members' values, ordered by the members' names. Never throws.
     @_documentation(visibility: internal)
     public func received(from values: InputValues) throws(InputError) -> [Value] {
         let group = values.fullName(of: self.group.name, isGroup: true)
@@ -158,6 +161,8 @@ public struct AllInputs<Value: Sendable>: Input, Hashable {
     public var edges: [InputEdge] { self.resources.flatMap(\.edges) }
 
     /// Returns the providers' values.
+    ///
+    /// - Throws: `InputError.notAvailable` if `values` lacks the value of a provider.
     @_documentation(visibility: internal)
     public func received(from values: InputValues) throws(InputError) -> [Value] {
         var received: [Value] = []

@@ -160,7 +160,7 @@ extension EngineMachine {
             switch self.nodes[first].state {
             case .stopping(_, let stop) where stop.reason != .failed && stop.reason != .bounceRequestedByWorker:
                 self.text(of: stop.reason)
-            // Its worker has ended by itself, and it may already run again.
+            // The worker of `first` has ended by itself, and the manifold may already run again.
             case .stopping, .down, .running: self.nodes[first].endReason
             }
         return reason.map { first == id ? " (\($0))" : " (\(self.nodes[first].name): \($0))" } ?? ""

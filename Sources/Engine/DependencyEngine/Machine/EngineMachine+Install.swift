@@ -28,7 +28,7 @@ extension EngineMachine {
         self.repeatJobs(needing: leaving + outdated, or: manifolds)
         let stopped = self.newStops
         self.orderStops()
-        // The others are removed when their workers have ended.
+        // Remove the manifolds that do not run. The others are removed when their workers have ended.
         for id in leaving where !self.nodes[id].hasInstance { self.removeOrReplace(id) }
         // For a large install, reserve exactly the memory that is needed. An array that grows by itself doubles its
         // capacity, which would waste memory.

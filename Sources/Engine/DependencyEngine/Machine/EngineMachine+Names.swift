@@ -16,7 +16,7 @@ extension EngineMachine {
         return id
     }
 
-    /// Whether `name` stands for a prefix. If a manifold has the same name, it stands for that manifold.
+    /// Whether `name` refers to a prefix. If a manifold and a prefix have the same name, the name refers to the manifold.
     func isPrefix(_ name: String) -> Bool {
         self.scopes[name] != nil && self.ids[name].flatMap { self.nodes[$0].manifold } == nil
     }
@@ -98,7 +98,7 @@ extension EngineMachine {
     }
 
     /// Whether this name has no manifold, and may need a warning. Each name gets at most one warning.
-    /// A name that got none is checked again when a manifold requires it.
+    /// A name that was checked without a warning is checked again when a manifold requires it.
     private func mustCheckName(_ id: ManifoldID) -> Bool {
         guard self.nodes[id].manifold == nil, self.nodes[id].isNeeded else { return false }
         guard let hasWarned = self.checkedNames[self.nodes[id].name] else { return true }
@@ -124,7 +124,7 @@ extension EngineMachine {
         guard let group = self.groupIDs[name], self.groups[group].members.isEmpty,
             self.checkedNames.updateValue(true, forKey: "group \(name)") == nil
         else { return }
-        // Compare only the groups of possible members, and not those of other tenants.
+        // When searching for a similar group name, consider only manifolds that could join the group, and not those of other tenants.
         let others: [String] =
             if let prefix = self.nodes[user].manifold?.prefix {
                 self.scopes.manifolds(under: prefix).flatMap { self.nodes[$0].manifold?.groups ?? [] }.map(
@@ -144,7 +144,7 @@ extension EngineMachine {
 
     /// Returns the installed name that is most similar to `name`, or nil if none is similar.
     func similarName(to name: String, except own: String? = nil) -> String? {
-        // A name that its scope declares is not misspelt. Its manifold was removed.
+        // If the scope declares this name, the name is not misspelt. Its manifold was only removed.
         if name.parentPrefix.flatMap({ self.scopes[$0]?.declaration })?.names.contains(name) == true { return nil }
         return Self.mostSimilar(
             to: name,
@@ -168,12 +168,11 @@ extension EngineMachine {
 // MARK: Manifolds that cannot become ready
 
 extension EngineMachine {
-    /// Returns the manifold because of which `id` can become ready only after a request, such as `resume` or `install`.
+    /// Returns the obstacle to `id`: the manifold that keeps `id` from becoming ready until a request such as `resume` or `install`.
     /// Returns nil if `id` is ready or can become ready without a request.
     func obstacle(to id: ManifoldID) -> ManifoldID? { self.obstacles(to: [id])[id].flatMap { $0 } }
 
-    /// Returns those of `ids` that may have an obstacle, with one search for all. In a cycle of deferred inputs, the result can
-    /// contain too many, so confirm each with `obstacle(to:)`.
+    /// Returns the manifolds in `ids` that may have an obstacle. One search covers all of them. If deferred inputs form a cycle, the result can contain manifolds without an obstacle, so confirm each with `obstacle(to:)`.
     func possiblyBlocked(among ids: [ManifoldID]) -> [ManifoldID] {
         let obstacles = self.obstacles(to: ids)
         return ids.filter { obstacles[$0].flatMap { $0 } != nil }
@@ -196,7 +195,7 @@ extension EngineMachine {
         return known
     }
 
-    /// The inputs that must become ready, or that restart the manifold by becoming ready. See `becomeReady`.
+    /// The inputs that a manifold waits for before it can become ready. For a manifold that has parked itself or failed too often, these are the inputs that restart it when they become ready. See `becomeReady`.
     private func restartingInputs(of id: ManifoldID) -> [MachineNode.Input] {
         if self.nodes[id].isReady { return [] }
         return switch self.nodes[id].hold {
@@ -206,8 +205,7 @@ extension EngineMachine {
         }
     }
 
-    /// Returns the obstacle to one manifold. `known` contains the obstacles to its inputs, unless they need this manifold
-    /// themselves. That is possible with deferred inputs.
+    /// Returns the obstacle to one manifold. `known` contains the obstacles to its inputs. An input is missing from `known` if it needs this manifold in turn, which is possible with deferred inputs.
     private func obstacle(to id: ManifoldID, _ known: [ManifoldID: ManifoldID?]) -> ManifoldID? {
         if self.nodes[id].isReady { return nil }
         if self.futureManifold(id, without: []) == nil || self.nodes[id].hold == .parkedOnRequest { return id }

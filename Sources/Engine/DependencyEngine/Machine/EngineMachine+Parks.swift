@@ -1,4 +1,4 @@
-/// Parks on request. A manifold stays down while it has a park of its own, or while one of its prefixes has one.
+/// Parks and resumes manifolds on request. A manifold stays down while it is parked itself, or while one of its prefixes is parked.
 extension EngineMachine {
     /// Stops a manifold, and keeps it stopped until it is resumed.
     mutating func park(_ id: ManifoldID) {
@@ -10,7 +10,7 @@ extension EngineMachine {
     mutating func park(prefix: String) {
         self.scopes.change(prefix) { $0.isParked = true }
         let ids = self.scopes.manifolds(under: prefix)
-        // Otherwise, the park of a member would start the user of its group.
+        // End all settle windows first. Otherwise, parking a group member would start a manifold that waits for this member.
         for id in ids { self.endSettling(id) }
         for id in ids { self.keepParked(id) }
     }
@@ -24,7 +24,7 @@ extension EngineMachine {
         self.startDelayedDependents(id)
     }
 
-    /// Nil if an ordinary request has parked the manifold itself.
+    /// Explains why the manifold is parked. Nil if an ordinary request has parked the manifold itself.
     func parkReason(_ id: ManifoldID) -> String? {
         self.scopes.parkedPrefix(above: self.nodes[id].name).map { "its prefix \($0) is parked" }
             ?? self.parkReasons[id]
@@ -41,7 +41,7 @@ extension EngineMachine {
     mutating func resume(prefix: String) {
         self.scopes.change(prefix) { $0.isParked = false }
         let ids = self.scopes.manifolds(under: prefix).filter { !self.nodes[$0].hasOwnPark }
-        // End all holds first, so that the user of a group waits for its members.
+        // End all holds before the first start, so that a manifold that needs a group waits for the group's members.
         for id in ids { self.endHold(id) }
         for id in ids { self.startIfPossible(id) }
     }

@@ -27,9 +27,9 @@ extension EngineMachine {
         return try self.plan(graph, owner: .reloadedGraph, replacing: removal)
     }
 
-    /// Plans the removal of one manifold, or of a prefix of run time.
+    /// Plans the removal of one manifold, or of a prefix that was installed at run time.
     func plan(removing name: String) throws(InstallError) -> GraphPlan {
-        // A tenant can have the name of a worker. Its removal must not remove that worker instead.
+        // A tenant's prefix can equal the name of a manifold. In that case, remove the tenant and not the manifold.
         let isTenant = self.scopes[name]?.declaration?.owner == .runTime
         if !isTenant, let id = self.ids[name], self.futureManifold(id, without: []) != nil {
             return GraphPlan(previous: [id])
@@ -38,7 +38,7 @@ extension EngineMachine {
         return try self.plan(removingPrefix: name)
     }
 
-    /// Plans the update of a prefix of run time, whose block is `graph`. A nested prefix that is not valid stays as it was.
+    /// Plans the update of a prefix that was installed at run time. `graph` is its new block. A nested prefix whose new declaration is not valid keeps its old workers.
     func plan(updating prefix: String, to graph: Graph) throws(InstallError) -> GraphPlan {
         var (graph, removal) = (graph, try self.plan(removingPrefix: prefix))
         graph.blocks[0].container = self.scopes[prefix]?.declaration?.block.container
@@ -94,7 +94,7 @@ extension EngineMachine {
 
     /// Checks that all names are valid, and that each prefix has only one declaration.
     ///
-    /// A manifold that is called `north/mailer` outside the block `north` counts as a second one, because it would get the outer inputs.
+    /// A manifold that is called `north/mailer` outside the block `north` counts as a second declaration of `north`, because its inputs would refer to manifolds outside that block.
     private func checkPrefixes(of graph: Graph, owner: ScopeOwner, in plan: GraphPlan) throws(InstallError) {
         var seen: [String: PrefixBlock] = [:]
         for block in graph.blocks {
@@ -131,7 +131,7 @@ extension EngineMachine {
 }
 
 extension Graph {
-    /// Splits a graph that consists of one block into the block's own manifolds, and the blocks directly in it by their prefixes.
+    /// Splits a graph that consists of one block. Returns the block's own manifolds as `outer`, and each directly nested block under its prefix in `nested`.
     fileprivate func splittingNestedBlocks() -> (outer: Graph, nested: [String: Graph]) {
         var (outer, nested) = (Graph(), [String: Graph]())
         outer.blocks = [self.blocks[0]]

@@ -21,7 +21,7 @@ extension EngineMachine {
         }
     }
 
-    /// Returns nil if the text for workers also suits programs.
+    /// Describes a stop reason in terms of programs. Returns nil if the text for workers also suits programs.
     func programText(of reason: StopReason) -> String? {
         switch reason {
         case .bounceRequested: "it restarts on request"
@@ -35,12 +35,12 @@ extension EngineMachine {
         }
     }
 
-    /// Returns the line for an event, so that the log has one for each start, failure and stop. Nil for the other events.
+    /// Returns the log line for the start, failure or stop of a program. Returns nil for all other events.
     func programLine(for event: MachineEvent, _ texts: EngineEvent) -> String? {
         guard let id = event.manifold else {
             return event.engineState == .draining ? "stopping the stack" : nil
         }
-        // The connection to the cluster is no program, and matters only if it fails.
+        // The connection to the cluster is not a program, so it is logged only if it fails.
         guard self.nodes[id].manifold?.isFromFile != false || texts.error != nil else { return nil }
         let name = texts.manifold
         let delay = texts.retryIn.map { "\($0.inMilliseconds / 1_000).\($0.inMilliseconds / 100 % 10)s" }

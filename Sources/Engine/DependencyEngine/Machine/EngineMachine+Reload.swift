@@ -8,7 +8,7 @@ public struct GraphChanges: Sendable {
     public var restarted: [String] = []
     /// The nested prefixes that an update has left as they were, because their declarations are not valid. The log names them too.
     public var rejected: [String: InstallError] = [:]
-    /// The settings in the new declarations, and whether the previous declaration lacked them.
+    /// The settings in the new declarations. `isNew` is true if the previous declaration did not have this value.
     package var settings: [(value: any Sendable, isNew: Bool)] = []
 }
 
@@ -28,7 +28,7 @@ extension EngineMachine {
         }
         self.reloadedNames = Set(plan.manifolds.map(\.name))
         var (previous, manifolds) = (plan.previous, plan.manifolds)
-        // A reload also reaches the manifolds that were installed at run time.
+        // A reload also updates the settings of the manifolds that were installed at run time.
         for id in self.nodes.indices {
             guard var manifold = self.futureManifold(id, without: plan.previous)?.value,
                 manifold.settings.contains(where: { $0.source != nil })
@@ -76,7 +76,7 @@ extension EngineMachine {
         return changes
     }
 
-    /// Sets the declaration for the next start, without stopping the worker. Its inputs and groups must be those of the old one.
+    /// Sets the declaration for the next start, without stopping the worker. The new declaration must have the same inputs and groups as the old declaration.
     private mutating func redeclare(_ id: ManifoldID, as manifold: SharedManifold) {
         if self.nodes[id].isBeingRemoved {
             self.pendingReplacements[id] = manifold
@@ -87,7 +87,7 @@ extension EngineMachine {
 }
 
 extension Manifold {
-    /// The order of inputs does not count, because it can be that of a dictionary.
+    /// The inputs ordered by name, for comparisons. Their declared order is ignored, because it can come from a dictionary.
     private var sortedEdges: [InputEdge] { self.edges.sorted { $0.name < $1.name } }
 
     /// Whether a worker of `other` can continue under this declaration, if the settings are the same.

@@ -249,7 +249,7 @@ extension EngineMachine {
             let missing = self.reportedInputs(id).filter { !self.isAvailable($0) }
             for input in missing.filter({ $0.kind == .required }) + missing.filter({ $0.kind != .required })
             where listed.insert(input.provider).inserted {
-                // A running worker no longer requires the inputs that only determine the order.
+                // A running worker no longer requires its inputs of the kind `after`, so show them as optional.
                 let kind = input.isAfter && self.nodes[id].isRunning ? .optional : input.kind
                 causes.append(
                     self.explain(input.provider, kind: input.isAwaited ? .required : kind, now: now, seen: &seen)

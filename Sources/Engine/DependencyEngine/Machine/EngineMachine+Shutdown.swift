@@ -58,7 +58,7 @@ extension EngineMachine {
         if first.isEmpty { self.drainAll() }
     }
 
-    /// Returns the workers that can reach the values of tenants, because `id` has the engine: `id` itself and its users.
+    /// If `id` has the input `.engine`, returns `id` and its users. These workers can reach the values of tenants through the engine.
     ///
     /// Leaves out the tenants and the workers that they use, because those must keep running for the last requests.
     private func workersInFrontOfTenants(using id: ManifoldID) -> [ManifoldID] {
@@ -77,7 +77,7 @@ extension EngineMachine {
     private func canUseProvider(_ dependent: MachineNode.Dependent) -> Bool {
         let id = dependent.manifold
         let input = self.nodes[id].inputs[dependent.input]
-        // A `stopsFirst` input does not make the job and its users stop early.
+        // A finished job no longer uses its inputs. So a provider with `stopsFirst` does not make the job and its users stop early.
         if self.nodes[id].isFinishedJob { return false }
         guard input.isHandle else { return input.isInUse }
         return self.nodes[id].hasInstance
@@ -124,7 +124,7 @@ extension EngineMachine {
         for id in self.nodes.indices { self.requestStop(id, .shutdown) }
     }
 
-    /// Records that the remaining workers do not get their declared time.
+    /// Records that the shutdown does not give the remaining workers the time that they have declared.
     private mutating func interruptShutdown(_ reason: String) {
         for id in self.nodes.indices where self.nodes[id].hasInstance { self.stopFailed(id, reason) }
     }
@@ -144,7 +144,7 @@ extension EngineMachine {
         }
         self.shutdown.abandonsAllAt = self.now + limit
         self.stopAll()
-        // There is no time to wait for the users of handles.
+        // A forced shutdown has no time to wait for workers that only have a deferred handle to a provider.
         for id in self.nodes.indices { self.makeStopUrgent(id) }
         for id in self.nodes.indices {
             if case .stopping(_, let stop) = self.nodes[id].state, stop.progress == .requested {

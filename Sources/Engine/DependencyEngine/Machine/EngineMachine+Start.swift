@@ -24,8 +24,7 @@ extension EngineMachine {
         if shouldSettle, !hasSettled { self.beginSettling(id) } else { self.start(id) }
     }
 
-    /// Returns the index of a matching input. The search continues where the last one has ended, so that a manifold with many inputs does not
-    /// check all of them whenever one becomes ready.
+    /// Returns the index of a matching input. Each search continues where the previous search has ended. Otherwise, a manifold with many inputs would check all of them whenever one input becomes ready.
     private func findInput(of id: ManifoldID, where matches: (MachineNode.Input) -> Bool) -> Int? {
         let (inputs, first) = (self.nodes[id].inputs, self.nodes[id].delayingInput)
         return inputs.indices.lazy.map { ($0 + first) % inputs.count }.first { matches(inputs[$0]) }
@@ -99,7 +98,7 @@ extension EngineMachine {
         if isStandby { self.startDelayedDependents(id) }
     }
 
-    /// Records what a worker waits for. While it is off on purpose, its start has no time limit.
+    /// Records what a worker waits for. If the worker waits on purpose, it has no time limit for becoming ready.
     mutating func workerWaits(_ id: ManifoldID, in phase: MachineNode.Phase, for what: String, onPurpose: Bool) {
         guard !self.nodes[id].isReady else {
             let remedy = "declare it with .readiness(.signalled), and throw Verdict.bounce to turn it off later"
@@ -191,7 +190,7 @@ extension EngineMachine {
 // MARK: Settle windows
 
 extension EngineMachine {
-    /// How long the user of a group waits for members that are restarting. Without the wait, it would start twice.
+    /// How long a manifold that needs a group waits for members that are restarting. Without this wait, the manifold would start twice.
     static let longestWaitForMembers = Duration.seconds(5)
 
     /// Whether an input is a group member that is starting or restarting, and needs only time to become ready.

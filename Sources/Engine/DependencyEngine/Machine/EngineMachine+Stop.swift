@@ -10,7 +10,7 @@ extension EngineMachine {
         }
     }
 
-    /// Moves a running manifold to the state `stopping`, in which it waits for its turn.
+    /// Moves a running manifold to the state `stopping`. Its worker is asked to end later, when the `StopOrder` allows it.
     mutating func beginStop(_ id: ManifoldID, in phase: MachineNode.Phase, _ reason: StopReason) {
         self.endSettling(id)
         self.nodes[id].stopError = nil
@@ -22,7 +22,7 @@ extension EngineMachine {
         self.stopStandbys(after: id)
     }
 
-    /// Orders the new stops and the stops of their providers, and asks the workers whose turn it is to end.
+    /// Determines the order of the new stops and of the stops of their providers. Then asks each worker to end that does not have to wait for another worker.
     ///
     /// Call this after all stops of one step have been decided. Otherwise, a provider could stop before its user is known to stop too.
     mutating func orderStops() {
@@ -34,10 +34,10 @@ extension EngineMachine {
         for id in exchange(&self.undecidedStops, with: []) + reordered + new { self.askToStopInTurn(id) }
     }
 
-    /// Whether stopping providers wait for the stop of this manifold or of its users. They do not wait for a worker that keeps running.
+    /// Whether stopping providers must wait until this manifold or its users have stopped. Providers do not wait for a worker that keeps running.
     private func delaysProviders(_ id: ManifoldID) -> Bool { !self.nodes[id].isRunning || self.nodes[id].isFinishedJob }
 
-    /// Returns those of the new stops and of their direct or indirect providers that still wait for their turn.
+    /// Returns the stopping manifolds that were not asked to end yet, among `new` and their direct or indirect providers.
     private func waitingStops(affectedBy new: [ManifoldID]) -> [ManifoldID] {
         var (seen, work) = (Set(new), new)
         while let id = work.popLast() {
@@ -82,7 +82,7 @@ extension EngineMachine {
         self.askToStopInTurn(id)
     }
 
-    /// Called when the calls of `Engine.withValue` have had the stop time of the worker.
+    /// Called when calls of `Engine.withValue` still use the worker's output at the end of its stop time. The stop then continues without waiting for these calls.
     mutating func stopWaitingForBorrowers(of id: ManifoldID) {
         guard exchange(&self.nodes[id].borrowerCount, with: 0) > 0 else { return }
         let problem = "a call of withValue still used its value after \(self.nodes[id].stopDeadlines.graceful)"
@@ -137,7 +137,7 @@ extension EngineMachine {
         }
     }
 
-    /// Called when `id` is no longer ready. A standby has not started its program yet, so it must wait again for an input of the kind `after`.
+    /// Stops the standbys that need `id` as an input of the kind `after`. Called when `id` is no longer ready. A standby has not started its program yet, so it must wait until `id` is ready again.
     private mutating func stopStandbys(after id: ManifoldID) {
         for dependent in self.nodes[id].dependents where dependent.isAfter && self.nodes[dependent.manifold].isStandby {
             self.requestStop(dependent.manifold, .inputStopped(id))

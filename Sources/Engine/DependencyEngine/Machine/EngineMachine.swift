@@ -21,13 +21,13 @@ package struct EngineMachine: Sendable {
     var removedIDs: [ManifoldID] = []
     /// When the engine must call `warnAboutMissingNames()`. Nil if no name is missing.
     var missingNamesCheckAt: Duration?
-    /// The manifolds whose inputs that call must check.
+    /// The manifolds whose inputs `warnAboutMissingNames()` must check.
     var uncheckedIDs: [ManifoldID] = []
     /// The missing names that `warnAboutMissingNames()` has already checked. The value is true if it has reported a
     /// warning.
     var checkedNames: [String: Bool] = [:]
     var scopes = Scopes()
-    /// The installed manifolds that the latest reload has declared. The next one replaces only these.
+    /// The installed manifolds that the latest reload has declared. The next reload replaces only these manifolds.
     var reloadedNames: Set<String> = []
     var groups: [MachineGroup] = []
     var groupIDs: [String: Int] = [:]
@@ -39,7 +39,7 @@ package struct EngineMachine: Sendable {
     package var state = EngineState.idle
     /// The stops that were decided since the last call of `orderStops()`.
     var newStops: [ManifoldID] = []
-    /// Stopping manifolds whose turn may have come. `orderStops()` decides that, because `newStops` can change their order.
+    /// Stopping manifolds that may now be asked to end. Only `orderStops()` decides this, because `newStops` can change the order.
     var undecidedStops: [ManifoldID] = []
     var stopOrders = StopOrders()
     var repeatedJobs = RepeatedJobs()
@@ -53,7 +53,7 @@ package struct EngineMachine: Sendable {
     /// The time at which the current message is processed, as the duration since the engine was created.
     package var now = Duration.zero
     var actions: [MachineAction] = []
-    /// A timer counts only while its id is stored in its `MachineNode`.
+    /// The pending timers. A timer is cancelled as soon as its `MachineNode` no longer stores its id.
     var timers = TimerHeap<ManifoldID>()
     /// Earlier changes of the manifolds' states, for timelines and impact analysis. `EngineMachine` itself never reads
     /// them.

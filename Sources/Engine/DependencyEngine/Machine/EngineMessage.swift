@@ -100,7 +100,7 @@ package struct MachineFailure: Sendable {
 
 /// The end of a worker or of its external program, which is not always a failure.
 package protocol ExitError: Error {
-    /// Whether it counts as a clean stop once the engine is shutting down.
+    /// Whether this end counts as a clean stop if the engine is shutting down.
     var isNormalInShutdown: Bool { get }
     /// Whether the program has done some work and succeeded, so that it restarts after the shortest delay.
     var isEndOfBatch: Bool { get }
@@ -129,7 +129,7 @@ extension MachineFailure {
         self.isEndOfBatch = self.retryAfter == nil && (error as? any ExitError)?.isEndOfBatch == true
     }
 
-    /// Whether an engine has rejected a call because it shuts down. A worker can make such a call just before it is asked to stop.
+    /// Whether the error means that an engine has rejected a call because of its shutdown. A worker can make such a call just before it is asked to stop.
     static func isRefusalOfShutdown(_ error: any Error) -> Bool {
         if case EngineError.ended = error { return true }
         return error as? InstallError == .ended
@@ -153,7 +153,7 @@ package enum MachineAction: Sendable {
     case abandon(ManifoldID)
     /// Remove the references to a worker or start function that has ended, so that its memory is released.
     case ended(ManifoldID)
-    /// The manifold was removed, or stays down until a request. Callers of `Engine.ready` may now wait in vain.
+    /// The manifold was removed, or stays down until a request. The engine must check whether this blocks a call of `Engine.ready`.
     case obstacle(ManifoldID)
     case event(MachineEvent)
     indirect case finished(MachineOutcome)

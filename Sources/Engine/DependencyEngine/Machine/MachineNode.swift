@@ -117,7 +117,7 @@ package struct MachineNode: Sendable {
     var hasNewInput = false
     /// The index of the input that has last delayed the start. The next search for such an input begins there.
     var delayingInput = 0
-    /// Whether the worker waits for its turn; see `StandbyWorker`.
+    /// Whether the worker is a standby that still waits, for example for a lease; see `StandbyWorker`.
     var isStandby = false
     /// What the worker waits for while it is off on purpose; see `WorkerContext.waits(for:onPurpose:)`.
     var offReason: String?

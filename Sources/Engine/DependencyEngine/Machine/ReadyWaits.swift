@@ -1,4 +1,4 @@
-/// The calls of `Engine.ready` that have not returned yet. An event costs time only for the calls that it affects.
+/// The calls of `Engine.ready` that have not returned yet. After an event, only the calls that the event affects are checked.
 struct ReadyWaits {
     enum Outcome: Equatable {
         case ready
@@ -31,7 +31,7 @@ struct ReadyWaits {
         }
     }
 
-    /// Removes and returns the waits that have ended in the machine's latest step, which has returned `actions`.
+    /// Removes and returns the waits that the machine's latest step has ended. `actions` is the result of that step.
     mutating func update(after actions: [MachineAction], in machine: EngineMachine) -> [(
         wait: UInt64, outcome: Outcome
     )] {

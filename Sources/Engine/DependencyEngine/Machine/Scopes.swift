@@ -56,7 +56,7 @@ extension Manifold {
         while let current = next {
             let scope = declaration(current)
             if let scope { scopes.append(scope) }
-            // A nested block continues with its container. So within one block, `acme/eu` does not see its neighbour `acme`.
+            // After a nested block, search the block that contains it. So if one block contains both `acme` and `acme/eu`, the inputs in `acme/eu` do not refer to `acme`.
             next = scope?.block.container ?? current.parentPrefix
         }
         func fullName(of name: String, isGroup: Bool) -> String {
@@ -136,7 +136,7 @@ struct Scopes: Sendable {
     /// The nearest parked prefix that contains the manifold or prefix with this name.
     func parkedPrefix(above name: String) -> String? { name.enclosingPrefixes.first { self.all[$0]?.isParked == true } }
 
-    /// Removes declarations together with their parks. A park stays if it also holds a prefix that was installed separately.
+    /// Removes the declarations of these prefixes, and ends their parks. A prefix stays parked if it contains a prefix that was installed separately.
     mutating func removeDeclarations(_ prefixes: Set<String>) {
         for prefix in prefixes { self.change(prefix) { $0.declaration = nil } }
         for prefix in prefixes where self.all[prefix]?.isParked == true {
@@ -151,6 +151,6 @@ extension String {
     /// The part before the last slash. Nil if there is no slash.
     var parentPrefix: String? { self.utf8.lastIndex(of: UInt8(ascii: "/")).map { String(self[..<$0]) } }
 
-    /// For `a/b/c`, these are `a/b` and `a`.
+    /// All prefixes of this name, nearest first. For `a/b/c`, these are `a/b` and `a`.
     var enclosingPrefixes: [String] { Array(sequence(first: self, next: \.parentPrefix).dropFirst()) }
 }

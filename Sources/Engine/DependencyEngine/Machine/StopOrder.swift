@@ -1,8 +1,8 @@
 /// Orders the stops of related workers. A worker is asked to stop when no other stopping worker uses it, directly or indirectly.
 ///
-/// Every kind of input counts, and so do chains through finished jobs and manifolds that are down. A chain ends at a worker that keeps running,
-/// because that can do without its provider. Manifolds that use each other in a cycle form one
-/// *component*, and every other manifold is a component of its own. The members of a component wait together for their users outside it.
+/// Every kind of input counts as a use, and so do chains of inputs through finished jobs and through manifolds that are down. A chain ends at a worker that keeps running, because that worker can continue without its provider.
+///
+/// Manifolds that use each other in a cycle form one *component*, and every other manifold is a component of its own. The members of a component wait together for their users outside the component.
 struct StopOrder: Sendable {
     private struct Component {
         var members: [ManifoldID] = []
@@ -70,7 +70,7 @@ struct StopOrder: Sendable {
         return awaited
     }
 
-    /// Records the end of a worker, and returns the manifolds whose turn has come.
+    /// Records the end of a worker, and returns the manifolds that may now be asked to stop.
     mutating func remove(_ id: ManifoldID) -> [ManifoldID] {
         guard self.stopping.remove(id) != nil, let index = self.componentIndexes[id] else { return [] }
         self.components[index].stoppingCount -= 1
@@ -104,7 +104,7 @@ struct StopOrder: Sendable {
     }
 }
 
-/// The orders of all stops that are in progress. A new stop gets its own `StopOrder`, so it costs nothing for unrelated stops.
+/// The orders of all stops that are in progress. Each new stop gets its own `StopOrder`, so unrelated stops do not have to be ordered again.
 ///
 /// A manifold that waits for its turn follows the latest order that contains it. That order also contains all users of the manifold,
 /// so two orders never wait for each other.
@@ -122,7 +122,7 @@ struct StopOrders: Sendable {
         self.followed[id].flatMap { self.orders[$0]?.order.awaitedUsers(of: id) } ?? []
     }
 
-    /// Makes the manifolds of `order` follow it. Returns those that have followed another order until now.
+    /// Makes the manifolds of `order` follow this order. Returns the manifolds that followed another order before.
     mutating func add(_ order: StopOrder) -> [ManifoldID] {
         let moved = order.stopping.filter { self.followed[$0] != nil }.sorted()
         for id in moved { self.endWait(of: id) }
@@ -135,7 +135,7 @@ struct StopOrders: Sendable {
         return moved
     }
 
-    /// Records the end of a worker, and returns the manifolds whose turn has come.
+    /// Records the end of a worker, and returns the manifolds that may now be asked to stop.
     mutating func remove(_ id: ManifoldID) -> [ManifoldID] {
         self.endWait(of: id)
         var due: [ManifoldID] = []
@@ -147,7 +147,7 @@ struct StopOrders: Sendable {
         return due.sorted()
     }
 
-    /// Also deletes the manifold's order if no other manifold follows it.
+    /// Records that a manifold no longer waits. Also deletes its order if no other manifold follows that order.
     private mutating func endWait(of id: ManifoldID) {
         guard let number = self.followed.removeValue(forKey: id) else { return }
         self.orders[number]?.waitingCount -= 1

@@ -18,7 +18,7 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
     /// The blocks with a prefix, including empty ones. Each comes after the block that contains it.
     var blocks: [PrefixBlock] = []
 
-    /// Creates a graph of the listed manifolds.
+    /// Creates a graph of the listed manifolds. Rethrows the error of the closure.
     public init(@GraphBuilder _ manifolds: () throws -> Graph) rethrows {
         self = try manifolds()
     }
@@ -46,8 +46,9 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
 
     /// Creates a scope: a part of a program that can exist many times, such as the workers of one tenant.
     ///
-    /// Each manifold gets the name `prefix/name`. An input refers to the nearest scope that declares its name. A member joins the nearest
-    /// scope in which a manifold needs its group. An engine accepts only one declaration of each prefix.
+    /// Each manifold gets the name `prefix/name`. An input refers to the nearest scope that declares its name. A member of a group joins that group in the nearest scope in which a manifold needs the group. An engine accepts only one declaration of each prefix.
+    ///
+    /// - Throws: The error of the closure.
     public init(
         prefix: String,
         fileID: StaticString = #fileID,
@@ -69,8 +70,7 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
     /// The names of the manifolds, in the order in which they are listed.
     public var names: [String] { self.manifolds.map(\.name) }
 
-    /// The required inputs that no manifold of the graph provides. A test can check that this list is empty, because an
-    /// engine only waits for such inputs.
+    /// The required inputs that no manifold of the graph provides. An engine does not reject such inputs, but keeps waiting for them. So a test should check that this list is empty.
     public var missingInputs: [String] {
         let installed = Set(self.names)
         let scopes = ScopeDeclaration.all(in: self, owner: .runTime)
@@ -80,7 +80,7 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
         return Set(required).subtracting(installed).sorted()
     }
 
-    /// Returns a copy with more manifolds.
+    /// Returns a copy with more manifolds. Rethrows the error of the closure.
     public func adding(@GraphBuilder _ more: () throws -> Graph) rethrows -> Graph {
         Graph(joining: [self, try more()])
     }
@@ -101,8 +101,7 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
 
     /// Returns a copy in which `manifold` replaces the manifold of the same name, also in its groups.
     ///
-    /// Throws an error if the graph has no manifold of this name. So a test that misspells the name fails, instead of
-    /// running the real worker.
+    /// - Throws: `GraphError.notInGraph` if the graph has no manifold of this name. So a test that misspells the name fails, instead of running the real worker.
     public func replacing(_ manifold: Manifold) throws(GraphError) -> Graph {
         var graph = self
         let index = try self.index(of: manifold.name)
@@ -114,8 +113,9 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
         return graph
     }
 
-    /// Returns a copy in which a constant value replaces the manifold that provides `resource`. Throws an error if the
-    /// graph has no such manifold.
+    /// Returns a copy in which a constant value replaces the manifold that provides `resource`.
+    ///
+    /// - Throws: `GraphError.notInGraph` if the graph has no such manifold.
     public func replacing<Value: Sendable>(
         _ resource: Resource<Value>,
         with value: Value,

@@ -75,7 +75,7 @@ public struct Manifold: Sendable {
     package var liveness: Liveness?
     /// Whether the manifold was declared with `quarantinable()`.
     package var isQuarantinable = false
-    /// Whether a graceful shutdown stops this manifold and its users, also the deferred ones, before it asks any other worker to drain.
+    /// Whether a graceful shutdown stops this manifold and its users before it asks any other worker to drain. This includes users with a deferred input.
     package var stopsFirst = false
     /// Whether the manifold is installed as parked, until it or a manifold that requires it is resumed.
     package var startsOnRequest = false
@@ -86,7 +86,7 @@ public struct Manifold: Sendable {
     /// If this is set, the manifold is installed as parked.
     package var parkReason: String?
 
-    /// Returns a copy that an agent parks if it keeps crashing the process, and that stays parked when the agent restarts.
+    /// Returns a copy that an agent may quarantine: if the worker keeps crashing the process, the agent parks it. The worker stays parked when the agent restarts.
     ///
     /// Use this for workers that the agent can do without. It is the default for plugins, and has no effect without the library `EngineAgent`.
     public func quarantinable() -> Manifold { self.with(\.isQuarantinable, true) }

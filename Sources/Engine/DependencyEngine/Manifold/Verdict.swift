@@ -39,7 +39,7 @@ public enum Verdict: Error, Sendable, CustomStringConvertible {
     }
 }
 
-/// Only logs an error that follows the engine's own cancellation, because libraries turn a cancellation into errors of their own.
+/// Logs and ignores an error that was thrown after the engine cancelled the work. Libraries often report a cancellation as an error of their own.
 ///
 /// Throws the error if it is a `Verdict`, or if `classify` makes it fatal.
 func ignoreAfterCancellation(_ error: any Error, classify: (@Sendable (any Error) -> Verdict?)?, logger: Logger) throws

@@ -40,6 +40,8 @@ public struct Explanation: Sendable, Hashable, Codable {
     /// The first ten root causes as text, each with the shortest chain of dependents that leads to this manifold. Has no final newline.
     public var text: String { self.text(describing: \.line) }
 
+    /// Returns the root causes as text.
+    ///
     /// - Parameter line: describes the state of one manifold.
     func text(describing line: (Explanation) -> String) -> String {
         let causes = self.causes()
@@ -58,7 +60,7 @@ public struct Explanation: Sendable, Hashable, Codable {
 
     /// Searches breadth first: along the required inputs, and then along all inputs.
     private func causes() -> [(cause: Explanation, path: [String])] {
-        // Only one occurrence of each manifold lists its inputs.
+        // A manifold can occur several times in the tree, but only one occurrence lists its inputs.
         var (inputs, work) = ([String: [Explanation]](), [self])
         while let next = work.popLast() {
             if !next.because.isEmpty { inputs[next.name] = next.because }

@@ -2,22 +2,22 @@
 ///
 /// A section in a list, a dictionary or an optional property must conform too, so that the agent can create its defaults.
 public protocol AgentSettings: Codable, Equatable, Sendable {
-    /// Creates the defaults, which apply to the keys that nobody sets.
+    /// Creates the default values, which apply to all keys that the operator has not set.
     init()
     /// Throws an error if a value is not allowed, usually a `ConfigurationError` that names the key and the allowed values.
     func validate() throws
     /// The keys that keep their values until the agent restarts, such as `http` or `http.port`.
     static var restartKeys: [String] { get }
-    /// The keys that running workers read through `Setting.current`. A reload does not warn that no worker has declared them.
+    /// The keys that running workers read through `Setting.current`. If such a key changes, a reload does not warn that no worker has it as an input.
     static var liveKeys: [String] { get }
 }
 
 extension AgentSettings {
-    /// Allows all values.
+    /// Accepts all values, and never throws.
     public func validate() throws {}
-    /// None.
+    /// By default, no key needs a restart of the agent.
     public static var restartKeys: [String] { [] }
-    /// None.
+    /// By default, there are no live keys.
     public static var liveKeys: [String] { [] }
 }
 
@@ -31,7 +31,7 @@ public struct NoSettings: AgentSettings {
 public struct ConfigurationError: ExitStatusError, Hashable, CustomStringConvertible {
     /// The problem and its remedy.
     public var description: String
-    /// 78 (`EX_CONFIG`), after which the unit does not restart the agent.
+    /// 78 (`EX_CONFIG`). systemd does not restart the agent after this status.
     public var exitStatus: Int32 { 78 }
 
     /// Creates an error with a message for the operator.

@@ -8,7 +8,9 @@ public struct ReloadableGraph<Settings: Equatable & Sendable>: Sendable {
     private let graph: @Sendable (Setting<Settings>) throws -> Graph
     private let latest: Locked<Settings>
 
-    /// Installs the graph for the first settings. Throws the errors of `graph` and of `Engine.install`.
+    /// Installs the graph for the first settings.
+    ///
+    /// - Throws: The error of the closure `graph`, or `InstallError` if the engine rejects the graph.
     public init(_ settings: Settings, in engine: Engine, graph: @escaping @Sendable (Setting<Settings>) throws -> Graph)
         async throws
     {
@@ -18,7 +20,7 @@ public struct ReloadableGraph<Settings: Equatable & Sendable>: Sendable {
 
     /// Adds, removes and restarts workers, so that they match the graph for these settings. Does not wait for them.
     ///
-    /// Throws if the closure `graph` throws or returns an invalid graph. The workers then stay as they are.
+    /// - Throws: The error of the closure `graph`, or `InstallError` if the engine rejects the graph. The workers then stay as they are.
     @discardableResult
     public func reload(_ settings: Settings) async throws -> GraphChanges {
         let graph = try Setting.declare(settings, latest: { [latest] in latest.withLock { $0 } }, graph: self.graph)

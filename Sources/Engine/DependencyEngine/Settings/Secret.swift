@@ -2,8 +2,7 @@ import HoldfastUtilities
 
 /// A setting such as a password, which the agent never shows and does not pass on to programs.
 ///
-/// Its description and its encoding are a placeholder. If a value of six or more characters appears in a log line or an error, the
-/// agent replaces it there too.
+/// Its description and its encoding are a placeholder. If the secret has six or more characters, the agent also replaces it in log lines and errors.
 public struct Secret: Codable, Hashable, Sendable, CustomStringConvertible, CustomReflectable {
     /// The default for a secret that the operator must set.
     public static let required = Secret("")
@@ -15,6 +14,8 @@ public struct Secret: Codable, Hashable, Sendable, CustomStringConvertible, Cust
     public init(_ value: String) { self.value = value }
 
     /// Decodes a text that is not empty.
+    ///
+    /// - Throws: The error of the decoder, or an error that says that the text must not be empty.
     public init(from decoder: any Decoder) throws {
         self.init(try String(from: decoder))
         guard !self.value.isEmpty else { throw SettingProblem("must not be empty") }
@@ -22,6 +23,8 @@ public struct Secret: Codable, Hashable, Sendable, CustomStringConvertible, Cust
     }
 
     /// Encodes the text `<secret>` instead of the value.
+    ///
+    /// - Throws: The error of the encoder.
     public func encode(to encoder: any Encoder) throws { try self.description.encode(to: encoder) }
     /// Always the text `<secret>`.
     public var description: String { KnownSecrets.placeholder }

@@ -1,6 +1,6 @@
 /// A program's settings, or a part of them such as `settings.http.port`, as the input of a manifold.
 ///
-/// If a reload changes the value, the manifold restarts, even if it has failed. That includes manifolds that a worker has installed.
+/// If a reload changes the value, the manifold restarts, even if it has failed. This also applies to manifolds that a worker has installed.
 /// Thread-safe.
 @dynamicMemberLookup
 public struct Setting<Value: Equatable & Sendable>: Input {
@@ -15,7 +15,7 @@ public struct Setting<Value: Equatable & Sendable>: Input {
         Graph.isBeingDeclared ? self.value : self.source?.latest().flatMap { $0 as? Value } ?? self.value
     }
 
-    /// Calls a closure that declares a graph for `value`. Running workers later get the result of `latest` as `current`.
+    /// Calls the closure `graph`, which declares a graph for `value`. Afterwards, `current` returns the result of `latest`.
     package static func declare(_ value: Value, latest: @escaping @Sendable () -> Value?, graph: (Self) throws -> Graph)
         rethrows -> Graph
     {
@@ -47,7 +47,7 @@ public struct Setting<Value: Equatable & Sendable>: Input {
 }
 
 extension Setting where Value: RandomAccessCollection, Value.Element: Equatable & Sendable {
-    /// The current element of a list, as a fixed value. After a reload, the position could be invalid or have another element.
+    /// The current element of a list, as a fixed value. It does not follow reloads, because the position could then be invalid or contain another element.
     public subscript(position: Value.Index) -> Setting<Value.Element> { Setting<Value.Element>(self.current[position]) }
 }
 

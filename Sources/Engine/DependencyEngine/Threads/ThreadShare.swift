@@ -1,8 +1,8 @@
 import DequeModule
 
-/// Limits how many jobs of one worker use `WorkerThreads` at the same time. This is a value without side effects.
+/// Limits how many jobs of one worker use `WorkerThreads` at the same time. A job is a part of a task that runs without a pause. This is a value without side effects.
 ///
-/// The limit begins at the number of cores, because more threads would only make each computing job slower. It grows while jobs block.
+/// The limit begins at the number of cores, because more threads would only make each computing job slower. The limit grows while jobs block.
 /// Each worker has its own limit, so the requests of a busy server do not delay other workers.
 struct ThreadShare<Job> {
     /// If no job has ended during this many calls of `adjust`, computing jobs count as blocked. Otherwise, endless computations would stop the
@@ -33,7 +33,7 @@ struct ThreadShare<Job> {
         return job
     }
 
-    /// Records the end of a job, and returns the one that may run instead.
+    /// Records the end of a job, and returns the waiting job that may run next.
     mutating func end() -> Job? {
         self.admittedCount -= 1
         self.checksWithoutEnd = 0

@@ -14,7 +14,7 @@ final class WorkerThreads: TaskExecutor {
 
     /// The highest number of threads.
     private static let limit = 2_048
-    /// The limit while jobs still begin. Threads that only wait for the same lock also look blocked.
+    /// The highest number of threads while new jobs still begin. It is lower than `limit`, because threads that only wait for the same lock also look blocked.
     private static let limitWithProgress = 128 + coreCount
     /// How long jobs may wait for a thread before another one is added.
     private static let longestWait = Duration.milliseconds(10)
@@ -199,7 +199,7 @@ final class WorkerThreads: TaskExecutor {
                     state.isCountingSeconds = true
                     return (job, true)
                 }
-                // If others are blocked, keep one thread more than there are cores. Otherwise, each job would wait until
+                // If other threads are blocked, keep one thread more than there are cores. Otherwise, each job would wait until
                 // `addThreadIfBlocked` adds a thread.
                 let isNeeded =
                     state.threads.count <= coreCount || state.sleepingCount == 0

@@ -2,8 +2,7 @@ import HoldfastUtilities
 
 /// A permit that one worker holds, and the workers and programs that it covers. Thread-safe.
 ///
-/// A worker is *covered* if it has received the holder's output, directly or through other covered workers. Handles and finished jobs
-/// end that chain, because their users do not restart with the holder.
+/// A worker is *covered* if it has received the output of the permit's holder, directly or through other covered workers. A deferred handle or a finished job does not pass the coverage on, because their users do not restart with the holder.
 package final class Coverage: Sendable {
     private struct State {
         var workers: [ObjectIdentifier: WorkerHandle] = [:]
@@ -69,7 +68,7 @@ package final class Coverage: Sendable {
 }
 
 extension WorkerContext {
-    /// Runs `body` under a permit that also covers the worker's dependents. Ends the permit after the last of them.
+    /// Runs `body` under a permit that also covers the worker's dependents. Ends the permit after the last dependent has ended.
     ///
     /// If the permit is requested or lost, the worker restarts. If `body` throws an error, the worker fails. In both cases, the engine
     /// stops the dependents first. So unless the worker is a job, `body` must not return before the stop request once it is ready.
@@ -99,7 +98,7 @@ extension WorkerContext {
         try await coverage.permit.untilRequested()
         self.bounce(coverage.permit.endReason)
         try await self.clock.sleep(for: coverage.permit.untilLost())
-        // A cancellation would kill a program before the end of its grace period.
+        // Do not cancel workers that run a program, because that would kill the program before the end of its grace period.
         for handle in coverage.workers where !(handle.started?.worker is any GuardedWorker) {
             handle.sendUnlessEnded(.lostPermit)
         }

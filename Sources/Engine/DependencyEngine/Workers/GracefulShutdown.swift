@@ -1,6 +1,6 @@
 import ServiceLifecycleTestKit
 
-/// Runs `body` with a graceful shutdown of its own, which hides that of an enclosing `ServiceGroup`. `body` receives the function that begins it.
+/// Runs `body` with its own graceful shutdown, so that the shutdown of an enclosing `ServiceGroup` does not reach `body`. `body` receives a function that begins its own shutdown.
 ///
 /// ServiceLifecycle offers this only in its test kit. A `ServiceGroup` for each worker would need more than 25 KB of memory.
 func withOwnGracefulShutdown(_ body: @Sendable (_ shutDown: @escaping @Sendable () -> Void) async throws -> Void)

@@ -30,21 +30,21 @@ public enum Liveness: Sendable, Hashable {
 }
 
 extension WorkerHandle {
-    /// The manifold's check, unless the worker has set its own time limit for heartbeats.
+    /// The liveness check of this worker. It is the manifold's check, unless the worker has set its own time limit for heartbeats.
     var liveness: Liveness? {
         if case .probed = self.manifold.liveness { return self.manifold.liveness }
         guard let limit = self.tasks.state.withLock({ $0.heartbeatLimit }) else { return self.manifold.liveness }
         return limit == .zero ? nil : .heartbeat(within: max(limit, .milliseconds(1)))
     }
 
-    /// Expects the next heartbeat no earlier than after `time`.
+    /// Gives the worker at least `time` from now to send its next heartbeat.
     func postponeHeartbeat(by time: Duration) {
         guard case .heartbeat(let limit) = self.liveness else { return }
         let due = self.engine.clock.elapsed + time
         self.tasks.state.withLock { $0.lastHeartbeat = max($0.lastHeartbeat, due - limit) }
     }
 
-    /// Makes the worker fail when its liveness check does. Returns earlier if the task is cancelled.
+    /// Runs the liveness check, and makes the worker fail if the check fails. Returns earlier if the task is cancelled.
     func checkLiveness(of started: Manifold.StartedWorker) async {
         let liveness = self.liveness
         let problem: String? =
@@ -74,7 +74,7 @@ extension WorkerHandle {
             let start = await self.engine.livenessStart(of: self) ?? clock.elapsed
             let deadline = max(begin, start, self.tasks.state.withLock { $0.lastHeartbeat }) + limit
             guard clock.elapsed < deadline else { return "it sent no heartbeat for \(limit)" }
-            // A heartbeat ends a postponement, so the deadline can become earlier.
+            // Sleep no longer than `limit`. A heartbeat undoes `postponeHeartbeat`, so the deadline can become earlier.
             try await clock.sleep(until: .init(offset: min(deadline, clock.elapsed + limit)))
         }
     }

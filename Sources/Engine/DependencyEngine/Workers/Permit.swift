@@ -6,7 +6,7 @@ package protocol Permit: Sendable {
     var token: UInt64 { get }
     /// Variables that describe the permit to a program.
     var environment: [String: String] { get }
-    /// When programs must end. A request for the permit does not change these times, so that workers can stop in order.
+    /// When programs must end. These times stay the same if another holder requests the permit, so that workers can stop in order.
     var deadlines: ProgramDeadlines { get }
     /// Explains why a deadline has passed, or why the permit was requested.
     var endReason: String { get }
@@ -24,14 +24,14 @@ package protocol Permit: Sendable {
     /// Ends the right, even in a cancelled task.
     ///
     /// - Parameters:
-    ///   - isUnused: whether all work has ended. Otherwise, no other holder may get the right before its current time has passed.
+    ///   - isUnused: whether all work has ended. If not, no other holder may get the permit before its current deadline has passed.
     ///   - hasFailed: whether the work has ended because of a problem on this host.
     func end(isUnused: Bool, hasFailed: Bool) async
 }
 
 /// The permits under which a task runs. They apply to every program that the task starts.
 package struct Permits: Sendable {
-    /// The time for giving up a permit, which does not count as a worker's stop time.
+    /// The time that a worker gets for ending a permit, in addition to its stop time.
     package static let longestEnd = Duration.seconds(10)
 
     @TaskLocal package static var current = Permits()
@@ -48,7 +48,7 @@ package struct Permits: Sendable {
     /// Explains why one of the `deadlines` has passed.
     package var endReason: String { self.all.min { $0.deadlines.stop < $1.deadlines.stop }?.endReason ?? "" }
 
-    /// The variables of the permit that this worker holds. If it holds none, those of the only permit that covers it.
+    /// The environment variables of the permit that this worker holds. If the worker holds no permit but exactly one permit covers it, the variables of that permit.
     package var environment: [String: String] {
         guard let first = self.all.first else { return [:] }
         var environment = (self.own ?? (self.all.count == 1 ? first : nil))?.environment ?? [:]
@@ -56,7 +56,7 @@ package struct Permits: Sendable {
         return environment
     }
 
-    /// Makes the end of each permit wait for a program. Call this before reading the program's first `deadlines`.
+    /// Records that a program begins, so that each permit ends only after the program. Call this before reading the program's first `deadlines`.
     package func programBegins() { for coverage in self.coverages { coverage.countPrograms(1) } }
 
     /// Call this once for each `programBegins`, when no process of the program is left.

@@ -64,7 +64,7 @@ struct WorkerTasks: Sendable {
         var hasSecondTask = false
         /// The task that checks repeatedly whether the worker is ready, and then whether it is alive.
         var probeTask: Task<Void, Never>?
-        /// A time of the engine's clock.
+        /// The time of the latest heartbeat on the engine's clock. `postponeHeartbeat` can set a later time.
         var lastHeartbeat = Duration.zero
         /// See `WorkerContext.expectHeartbeats(within:)`.
         var heartbeatLimit: Duration?

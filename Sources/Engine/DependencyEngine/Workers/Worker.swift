@@ -29,6 +29,8 @@ public struct ClosureWorker: Worker {
     }
 
     /// Runs the closure.
+    ///
+    /// - Throws: The error of the closure.
     public func run(_ context: WorkerContext) async throws {
         try await self.body(context)
     }
@@ -43,14 +45,14 @@ public protocol ReportingWorker: Worker {
     @concurrent func report() async -> [String: String]
 }
 
-/// A worker that can begin by waiting for its turn, for example for a lease. It calls `WorkerContext.endStandby()` when the turn has come.
+/// A worker that can begin as a standby, which waits for something such as a lease. It calls `WorkerContext.endStandby()` when this wait is over.
 ///
 /// Its probes and time limits begin only then.
 package protocol StandbyWorker: Worker {
     var beginsAsStandby: Bool { get }
 }
 
-/// A worker whose work is an external program. The program's guard enforces the deadlines of permits, so the engine does not have to.
+/// A worker whose work is an external program. The guard process of the program enforces the deadlines of permits, so the engine does not have to.
 package protocol GuardedWorker: Worker {}
 
 /// What a running worker receives from the engine. It can be used from any task.
@@ -115,11 +117,10 @@ public struct WorkerContext: Sendable {
 
     /// Runs `body`, and cancels it when the worker is asked to stop. Returns when `body` has ended.
     ///
-    /// Use this for work that ends when it is cancelled, such as a loop that sleeps. The method throws the errors of
-    /// `body` until the request to stop. After it, errors other than a `Verdict` are only logged, because libraries turn a
-    /// cancellation into errors of their own. So save data after this call, where an error still counts as a failure.
+    /// Use this for work that ends when it is cancelled, such as a loop that sleeps. After the request to stop, errors other than a `Verdict` are only logged, because libraries often report a cancellation as an error of their own. So save data after this call and not in `body`, where a failure could be ignored.
     ///
     /// - Returns: The result of `body`, even if it arrives after the request to stop. Nil if the cancellation has ended `body`.
+    /// - Throws: The error of `body` before the request to stop. After that request, only a `Verdict`.
     @discardableResult
     public func untilStopped<Value: Sendable>(_ body: @escaping @Sendable () async throws -> Value) async throws
         -> Value?
@@ -207,7 +208,7 @@ public struct WorkerContext: Sendable {
 }
 
 extension WorkerContext {
-    /// Asks the engine to restart the worker, because its lease is running out. The stop does not wait for the users of handles.
+    /// Asks the engine to restart the worker, because its lease is running out. The stop does not wait for workers that only have a deferred handle to it.
     package func bounce(_ reason: String) {
         self.send(.requestsBounce(reason))
     }
@@ -221,7 +222,7 @@ extension WorkerContext {
     /// Replaces the time limit for heartbeats, or turns it off if `limit` is zero. Has no effect if the liveness is probed.
     package func expectHeartbeats(within limit: Duration) { self.send(.heartbeatLimit(limit)) }
 
-    /// Sets the function that `Engine.signalSenders(of:)` returns. Its result says whether a program has got the signal.
+    /// Sets the function that `Engine.signalSenders(of:)` returns. That function returns whether a program has received the signal.
     package func acceptSignals(_ send: (@Sendable (Int32) -> Bool)?) {
         self.stop.state.state.withLock { $0.sendSignal = send }
     }

@@ -55,7 +55,7 @@ final class WorkerHandle: TaskExecutor {
     private func createTask(for started: Manifold.StartedWorker?) {
         let task = Task(executorPreference: self) { await self.run(started) }
         let isCancelled = self.tasks.state.withLock { state -> Bool in
-            // The first task may already have created the second one, and must not replace it.
+            // The task of the start function may already have created the second task. Do not replace the second task with the first.
             guard state.stage != .ended, state.hasSecondTask == (started != nil) else { return false }
             state.task = task
             return state.isCancelled
@@ -80,7 +80,7 @@ final class WorkerHandle: TaskExecutor {
         if self.tasks.phase == .stopping { self.beginGracefulShutdown() }
     }
 
-    /// Runs the user's handlers, which may block. Only the first call has an effect.
+    /// Begins the graceful shutdown, which runs the user's shutdown handlers. These may block. Only the first call has an effect.
     private func beginGracefulShutdown() {
         self.tasks.state.withLock { $0.shutDown.take() }?()
     }
@@ -160,7 +160,7 @@ final class WorkerHandle: TaskExecutor {
 
     var started: Manifold.StartedWorker? { self.tasks.state.withLock { $0.started } }
 
-    /// Implements `WorkerContext.ready()`. The start function can already call that, so `begin` repeats the call.
+    /// Implements `WorkerContext.ready()`. The start function can call `ready()` before there is a worker, so `begin` calls this method again.
     private func reportReady() {
         guard self.readiness.isSignalled else { return }
         guard !self.manifold.isJob else {
@@ -200,7 +200,7 @@ final class WorkerHandle: TaskExecutor {
 
     @inline(never)
     private func end(_ error: (any Error)?) {
-        // Tasks that the worker has left behind may wait for this.
+        // Tasks that have outlived the worker may still wait for its graceful shutdown.
         self.beginGracefulShutdown()
         // The worker's deinitializer must not run while the lock is held.
         let started = self.started
@@ -249,7 +249,7 @@ private struct UnexpectedReturn: ExitError, CustomStringConvertible {
 
 // MARK: Probes
 
-/// Runs the checks of a worker. They do not wait behind the worker's other tasks, so a busy worker does not count as stuck.
+/// Runs the readiness and liveness checks of a worker. These checks do not wait behind the worker's other tasks, so a busy worker does not count as stuck.
 final class ProbeExecutor: TaskExecutor {
     let worker: WorkerHandle
 

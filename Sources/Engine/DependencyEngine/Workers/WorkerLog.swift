@@ -17,7 +17,7 @@ final class EngineLog: Sendable {
         self.logger = logger
         // `SwiftLogNoOpLogHandler` writes nothing, so do not record lines for it either.
         let isUsed = !(logger.handler is SwiftLogNoOpLogHandler) && self.recorderLevel < logger.logLevel
-        // In a stack, the recorded output of a probe would look like that of its program.
+        // Record nothing for a stack of programs, because the recorded output of a probe would look like the output of its program.
         self.recorderCapacity = isUsed && !configuration.speaksOfPrograms ? 16 : 0
         self.clock = clock
     }

@@ -29,7 +29,7 @@ struct LeaseRun: ClusterCommand {
     /// The maximum number of names.
     private static let mostLeases = 64
 
-    /// One array for both, because debug builds of ArgumentParser reject a command with two arrays of arguments.
+    /// The names of the leases, followed by the command. They share one array, because debug builds of ArgumentParser reject a command with two arrays of arguments.
     @Argument(help: ArgumentHelp("The leases. The command runs while all of them are held.", valueName: "name"))
     var namesAndCommand: [String]
 
@@ -131,7 +131,7 @@ struct LeaseRun: ClusterCommand {
         }
     }
 
-    /// How long a command that never works can keep the lease.
+    /// The longest time for which a command can keep the lease if it never becomes healthy.
     private var timeToFail: Duration {
         let probing = self.probe == nil ? .zero : self.service.probeInterval * ProbeRules.failureLimit
         return (self.service.startTimeout ?? .zero) + probing + (self.service.stopTimeout ?? .zero)
@@ -167,7 +167,7 @@ struct LeaseRun: ClusterCommand {
 
     private var stopSignalNumber: Int32 { signalNumber(named: self.stopSignal) ?? SIGTERM }
 
-    /// A command with one of these options is a service, which should never end by itself.
+    /// Whether the command has a probe or an address. Such a command is a service, which should never end by itself.
     private var isService: Bool { self.probe != nil || self.address != nil }
 
     func validate() throws {
@@ -210,7 +210,7 @@ struct LeaseRun: ClusterCommand {
         try RunStatus(state: .waiting, reason: "the cluster has not answered yet").write(to: self.statusFile)
         let termination = await self.outcome()
         Notices.flush()
-        // End by the same signal. Only then does a shell stop its loop after Ctrl-C, and systemd report a clean stop.
+        // End this process with the signal that has ended the command. Otherwise, a shell would continue its loop after Ctrl-C, and systemd would not report a clean stop.
         if case .signalled(let number) = termination, [SIGINT, SIGTERM, SIGHUP].contains(number) {
             // Process 1 cannot end by its own signal, and systemd would count the status 143 as a failure.
             if getpid() == 1, UnitReporter.isMainProcess == true { return ExitStatus.success }
@@ -230,13 +230,13 @@ struct LeaseRun: ClusterCommand {
         do { try status.write(to: self.statusFile) } catch { Notices.print("\(error)") }
     }
 
-    /// Why this host could not run the command now, and the exit status for that. Such a host must not take the lease from another one.
+    /// Why this host could not run the command now, and the exit status for that problem. A host with a problem must not take the lease from another host.
     private var hostProblem: (reason: String, status: Int32)? {
         if let name = String(validating: self.command[0], as: UTF8.self),
             case let paths = possiblePaths(ofProgram: name),
             !paths.contains(where: isExecutableFile)
         {
-            // These are the statuses of a shell.
+            // Use the same exit statuses as a shell.
             return paths.contains { access($0, F_OK) == 0 }
                 ? ("cannot execute \(name): check its permissions", 126) : ("command not found: \(name)", 127)
         }
@@ -303,7 +303,7 @@ struct LeaseRun: ClusterCommand {
         guard pipe(&ends) == 0 else { throw CommandError("cannot create a pipe", errno: errno) }
         signal(SIGPIPE, SIG_IGN)
         var numbers = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGABRT]
-        // Some signals have their own meaning for this process, even if they stop the command.
+        // Also handle the command's stop signal, unless that signal has its own meaning for this process.
         if ![SIGCHLD, SIGCONT, SIGTSTP, SIGTTIN, SIGTTOU, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGTRAP].contains(
             self.stopSignalNumber
         ) {
@@ -326,7 +326,7 @@ struct LeaseRun: ClusterCommand {
 
     // MARK: Holding the leases
 
-    /// Throws an error only if the command was not started.
+    /// Claims the leases, and runs the command while they are held. Throws an error only if the command was not started.
     private func run(
         _ client: LeaseClient,
         _ commandGuard: GuardConnection,
@@ -503,7 +503,7 @@ private struct TerminalState {
         guard tcgetpgrp(STDOUT_FILENO) == getpgrp(), tcgetattr(STDOUT_FILENO, &self.modes) == 0 else { return nil }
     }
 
-    /// Returns this process to the foreground. Does nothing if another running job is there.
+    /// Moves this process back to the foreground of the terminal. Does nothing if another running job is in the foreground.
     func restore(includingModes: Bool) {
         let foreground = tcgetpgrp(STDOUT_FILENO)
         guard foreground == getpgrp() || foreground > 0 && kill(-foreground, 0) < 0 && errno == ESRCH else { return }

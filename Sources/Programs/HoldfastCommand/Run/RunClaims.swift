@@ -50,13 +50,13 @@ struct RunClaims: Sendable {
                     ? [self.holdAny(leases, as: contender, until: deadline)]
                     : self.holdAll(leases, as: contender, until: deadline)
             }
-            // Otherwise, the last line in the log would say that the run is still waiting.
+            // Report the success after a wait. Otherwise, the last line in the log would say that the run is still waiting.
             if self.lastReason.withLock({ $0 }) != nil {
                 Notices.print("holding the lease \(held[0].lease) with token \(held[0].token)")
             }
             return held
         } catch is CancellationError {
-            // Other errors contain this warning.
+            // Print the warning here, because a `CancellationError` cannot contain it as the other errors do.
             if let warning = self.client.lastFailedWithdrawal { Notices.print(warning) }
             throw CancellationError()
         }
@@ -99,7 +99,7 @@ struct RunClaims: Sendable {
         )
     }
 
-    /// Tells the user why the run no longer competes, or that it does again if `problem` is nil.
+    /// Tells the user why the run no longer competes for the lease. If `problem` is nil, reports that the run competes again.
     private func report(_ problem: String?, for lease: Lease) {
         let text =
             problem.map { "not competing for the lease \(lease): \($0)" } ?? "competing for the lease \(lease) again"

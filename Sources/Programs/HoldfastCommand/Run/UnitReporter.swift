@@ -7,11 +7,11 @@ import HoldfastUtilities
 
 /// Sends the messages that systemd expects from the main process of a unit, on behalf of the command. Thread-safe.
 ///
-/// A run that waits for another holder is ready. The reporter answers the watchdog whenever the command cannot.
+/// While the run waits for another holder, it counts as ready. The reporter notifies the watchdog whenever the command cannot.
 struct UnitReporter: Sendable {
     private enum Phase: Equatable {
         case waiting
-        /// The command has sent neither `READY=1` nor `WATCHDOG=1`, and has until this time.
+        /// The command has sent neither `READY=1` nor `WATCHDOG=1` yet. It must send one of them before `until`.
         case starting(until: Uptime)
         case running
         /// The guard stops the command because of the lease, or the command has ended.
@@ -20,7 +20,7 @@ struct UnitReporter: Sendable {
 
     /// The default of systemd's `TimeoutStartSec=`.
     private static let defaultStartTime = Duration.seconds(90)
-    /// `lease run` must stay the main process, and does not pass descriptors on.
+    /// The command's messages with these keys are not forwarded, because `lease run` must stay the main process and does not pass descriptors on.
     private static let droppedKeys = ["MAINPID", "BARRIER", "FD", "NOTIFYACCESS"]
 
     /// Whether this is the main process of a unit. Nil if that is not known.
@@ -37,7 +37,7 @@ struct UnitReporter: Sendable {
 
     /// Returns nil if no service manager expects messages from this process.
     ///
-    /// - Parameter startTime: the unit fails if the command sends nothing for this long. By default, only its watchdog notices that.
+    /// - Parameter startTime: the unit fails if the command sends nothing for this long. If this is nil, only the unit's watchdog detects such a command.
     /// - Parameter isProbed: whether a probe decides when the command is ready, and enforces `startTime`.
     init?(startTime: Duration?, isProbed: Bool = false) {
         guard getenv("NOTIFY_SOCKET") != nil, Self.isMainProcess != false else { return nil }

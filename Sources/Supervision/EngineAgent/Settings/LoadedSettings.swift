@@ -125,7 +125,7 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
         }.keys.sorted { $0.dotted < $1.dotted }
     }
 
-    /// Whether a changed key has reached a worker. Declarations contain values and no keys, so this compares values.
+    /// Whether the change of a key has affected a worker. This compares values, because declarations contain only the values of settings, and not their keys.
     func isReflected(_ key: SettingKey, in changes: GraphChanges, since old: Self) -> Bool {
         guard let setting = self.byKey[key] else { return false }
         let isDeclared = (0...key.count).contains { length in
@@ -157,7 +157,7 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
 
     /// The variables through which a child process could find a secret.
     var secretVariables: [String] {
-        // The secrets of a rejected plugin are not known, so all variables for plugins count.
+        // The secrets of a rejected plugin are not known, so treat all variables for plugins as secret.
         self.sources.variables.keys.filter { $0.hasPrefix("PLUGINS_") }.map { self.sources.prefix + $0 }
             + self.byKey.filter { $1.value is Secret }.keys.flatMap { key in
                 (1...key.count).flatMap { self.sources.variables(revealing: Array(key.prefix($0))) }

@@ -211,7 +211,7 @@ extension SettingsDecoder {
         let defaults: [String: Any]
 
         var codingPath: [any CodingKey] { self.decoder.codingPath }
-        /// A given dictionary replaces the default one.
+        /// The keys of a dictionary. If the operator has set the dictionary, it replaces the default dictionary completely.
         var allKeys: [Key] {
             (self.decoder.given == nil ? self.defaults.keys.sorted() : self.given.keys.sorted()).compactMap(Key.init)
         }

@@ -53,13 +53,13 @@ struct ProgramPlugin: AgentSettings {
         case leaseDuration = "lease-duration"
     }
 
-    /// Zero means none. By default, a program that keeps failing its probe gives up its lease.
+    /// The time limit of the watchdog, or zero for no watchdog. By default, only a program with a lease and a probe has a limit, so that it releases the lease if its probe keeps failing.
     private var watchdogLimit: Duration {
         self.watchdog
             ?? (self.lease == nil || self.probe.isEmpty ? .zero : self.probeInterval * ProbeRules.failureLimit)
     }
 
-    /// A copy without the differences that need no restart on this host.
+    /// A normalized copy for comparisons. Two declarations have equal copies if their differences need no restart on this host.
     var behaviour: Self {
         var copy = self
         (copy.essential, copy.manual) = (false, false)
@@ -75,11 +75,11 @@ struct ProgramPlugin: AgentSettings {
         return copy
     }
 
-    /// The program as it runs if somebody starts it in a running stack, which it must not end.
+    /// The declaration to use if an operator starts the program in a stack that already runs. The program must not end the stack then.
     var onRequest: Self {
         guard self.endsStack else { return self }
         var copy = self
-        // A program that reports its readiness is a server.
+        // Treat the program as a job, unless it reports its readiness or has a probe. In that case, it is a server.
         (copy.endsStack, copy.manual, copy.job) = (false, true, !self.notify && self.probe.isEmpty)
         return copy
     }
@@ -187,7 +187,7 @@ struct ProgramPlugin: AgentSettings {
     private static let missingCluster =
         "\"lease\" needs a cluster: put a client configuration into /etc/holdfast/client.json or HOLDFAST_CONFIG, and reload. An agent of your own also needs Graph.programLeases"
 
-    /// What would make a start fail now. A job or an operator may still provide it.
+    /// Describes a missing file or cluster that would make a start fail now. This is only a warning, because a job or an operator may still provide it.
     func missingPart(hasCluster: Bool) -> String? {
         if self.lease != nil, !hasCluster { return Self.missingCluster }
         return [self.command, self.probe].filter { !$0.isEmpty }.compactMap { self.program($0).missingFile }.first
@@ -199,6 +199,8 @@ struct ProgramPlugin: AgentSettings {
         return self.notify || self.job ? .signalled(within: limit) : .started
     }
 
+    /// Returns the manifold that runs this program.
+    ///
     /// - Parameter endStack: receives the exit status of a program with `ends-stack`.
     func manifold(_ name: String, hasCluster: Bool, endStack: @escaping @Sendable (Int32) -> Void) -> Manifold {
         let leases: [Resource<any ProgramLeases>] = self.lease != nil && hasCluster ? [.programLeases] : []
@@ -218,7 +220,7 @@ struct ProgramPlugin: AgentSettings {
         }
         .readiness(self.readiness)
         .stopping(graceful: self.stopTimeout)
-        // Such a program has no exit status if it cannot start or misses a time limit.
+        // A program with `ends-stack` has no exit status if it cannot start or misses a time limit. The restart policy ends the stack in that case.
         .restart(self.endsStack ? RestartPolicy(budget: 1, exhausted: .endEngine(code: EXIT_FAILURE)) : .standard)
         manifold.form = self.job ? .job : .worker
         manifold.hasProbe = !self.probe.isEmpty

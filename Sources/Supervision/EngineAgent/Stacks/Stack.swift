@@ -3,7 +3,7 @@ import HoldfastUtilities
 import Logging
 import ProcessWorkers
 
-/// An agent whose purpose is to run the programs in its files. It takes them as a whole or not at all.
+/// An agent whose purpose is to run the programs in its files. It accepts either all of these programs or none.
 package protocol StackAgent: Agent {}
 
 extension Agent {
@@ -61,7 +61,7 @@ struct ProgramSet {
             engine?.shutdown()
         }
         manifold.startsOnRequest = startsOnRequest
-        // Otherwise, `run tests` would wait forever for a migration that always fails.
+        // Limit the attempts of the inputs of a program that ends the stack. Otherwise, `run tests` would wait forever for a migration that always fails.
         let awaited = self.inputs(of: selection.filter { self.programs[$0]?.endsStack == true })
         if awaited.contains(entry.name), !entry.declaration.endsStack {
             let attempts = exchange(&manifold.isManualJob, with: false) ? 1 : 3
@@ -98,7 +98,7 @@ struct ProgramSet {
                 )
             }
         }
-        // A job releases its lease before its dependents start.
+        // Reject a program that needs another program with the same lease. A job is allowed, because it releases its lease before its dependents start.
         guard let lease = program.lease,
             let holder = self.inputs(of: [entry.name]).sorted().first(where: {
                 self.programs[$0]?.lease == lease && self.programs[$0]?.job == false

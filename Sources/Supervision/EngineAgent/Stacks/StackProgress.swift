@@ -14,7 +14,7 @@ struct StackProgress {
 
     init(logger: Logger) { self.logger = logger }
 
-    /// Logs each standby, and each start that takes long, once.
+    /// Logs one line for each standby and for each slow start, and does not repeat these lines.
     mutating func logSlowStarts(in report: EngineReport, now: Uptime) {
         let previous = exchange(&self.starts, with: [:])
         for program in report.manifolds where program.state == .started {
