@@ -41,7 +41,7 @@ struct ClusterSettings: Sendable {
             throw BenchmarkError("a controller's configuration is not a JSON object")
         }
         file["lease-transport"] = .string(self.transport.rawValue)
-        // One account stands for all clients of a large installation.
+        // The benchmark uses one account for all clients of a large installation, so the default quotas are too small.
         if !self.hasDefaultQuotas {
             file["limits"] = [
                 "account-leases": 2_000_000, "account-connections": 16_000, "account-waits": 1_000_000,

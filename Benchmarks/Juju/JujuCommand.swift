@@ -10,7 +10,7 @@ struct JujuCommand: AsyncParsableCommand {
         var name: String
         var title: String
         var juju: String
-        /// What happened, unless `results` shows that.
+        /// A description of what happened. Empty if `results` already shows the outcome.
         var outcome = ""
         /// The results of the load generators, which have ended at the same time.
         var results: [LoadResult] = []

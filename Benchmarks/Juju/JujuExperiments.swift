@@ -35,8 +35,7 @@ enum JujuExperiment: String, Sendable, CaseIterable {
         }
     }
 
-    /// Starts one `leaseclaimer` for each step, and returns their results. A step begins when its units have connected,
-    /// and all end at the same time.
+    /// Starts one `leaseclaimer` for each step, and returns their results. A step begins when its units have connected. All steps end at the same time.
     ///
     /// - Parameter divisor: divides the number of leaderships.
     func run(stepSeconds: Int, divisor: Int, on cluster: LocalCluster, _ children: ChildProcesses) async throws
@@ -44,7 +43,7 @@ enum JujuExperiment: String, Sendable, CaseIterable {
     {
         var loads: [LoadProcess] = []
         for (previous, total) in zip([0] + self.totals, self.totals) {
-            // The ramp-up is a multiple of the time between renewals, so that these arrive evenly.
+            // The ramp-up is a multiple of the time between renewals, so that the renewals arrive evenly.
             let times = "--claim-time 5s --renewtime 4.5s --ramp-up \(stepSeconds < 30 ? "4.5s" : "18s")"
             // An administrator's token is valid for every unit.
             let load = try await LoadProcess(

@@ -102,7 +102,7 @@ struct JujuInstallation {
         try await cluster.usage().values.map { Int($0.residentBytes) / 1_000_000 }.sorted()
     }
 
-    /// The fencing tokens of all leaders. A new leader would have a new one.
+    /// Returns the fencing tokens of all leaders. A change of leader would change a token.
     private static func tokens(_ models: Int, _ admin: LeaseClient) async throws -> Set<UInt64> {
         var tokens: Set<UInt64> = []
         for model in 0..<models {
@@ -120,7 +120,7 @@ struct JujuInstallation {
     }
 }
 
-/// Claims the leadership for a minute, and renews it after half of that time. While another unit leads, waits for its release.
+/// A simulated Juju unit. It claims the leadership for a minute, and renews the claim after 30 s. While another unit leads, it waits until the leadership is released.
 private struct Unit: Sendable {
     let model: String
     let application: String

@@ -10,8 +10,7 @@ struct LoadProcess: Sendable {
     private let output: String
     private let log: String
 
-    /// Starts `leaseclaimer`, which sends operations to the cluster. It also measures the memory and processor time of
-    /// the controllers. `file` replaces the cluster's `clientFile`. With `usesOneCore`, it runs only on the first core.
+    /// Starts `leaseclaimer`, which sends operations to the cluster and measures the memory and processor time of the controllers. `file` replaces the cluster's `clientFile`. With `usesOneCore`, `leaseclaimer` runs only on the first core.
     init(
         _ arguments: [String],
         label: String = "",
@@ -25,7 +24,7 @@ struct LoadProcess: Sendable {
         self.output = cluster.file("\(name).json")
         self.log = cluster.file("\(name).log")
         let pids = await cluster.processIDs.map(String.init).joined(separator: ",")
-        // Its own session gives the load its own scheduling group; see `ClusterSettings.isDetached`.
+        // In a separate session, `leaseclaimer` gets its own scheduling group; see `ClusterSettings.isDetached`.
         self.command =
             ["/usr/bin/setsid"] + (usesOneCore ? ["/usr/bin/taskset", "--cpu-list", "0"] : []) + [
                 try LocalCluster.program("leaseclaimer"), "run", "--output", self.output, "--label", label,

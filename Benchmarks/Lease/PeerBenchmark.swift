@@ -17,7 +17,7 @@ struct PeerBenchmark {
         case generator(String, leases: Int = 10_000, seconds: Int = 3_600)
         /// `holdfast lease run` runs `true`, again and again.
         case command
-        /// One client releases a lease for which another waits at a follower, in an otherwise quiet cluster.
+        /// One client releases a lease while another client waits for it at a follower. The cluster is otherwise idle.
         case handOver
         /// 10,000 tasks watch 2,000 leases, which change 100 times a second.
         case watchers

@@ -14,15 +14,15 @@ package struct HostCheck: Sendable {
     }
 }
 
-/// Competes for the leases of a service, so that the healthy hosts get them. `lease run`, elections and agents all wait with it.
+/// Competes for the leases of a service, so that the healthy hosts get them. `lease run`, elections and agents all use this type to wait for their leases.
 ///
 /// A host does not compete while it fails its check, and has no priority until its penalty has ended.
 package struct Candidacy: Sendable {
-    /// Waits for all leases of the service until the deadline, if there is one. Holds none of them if it throws.
+    /// A function that waits for all leases of the service, until the deadline if there is one. If the function throws, it holds none of the leases.
     package typealias Claim = @Sendable (Contender, _ deadline: ContinuousClock.Instant?) async throws -> [HeldLease]
 
     private static let checkInterval = Duration.seconds(1)
-    /// A check that takes longer has failed, for example because a network file system hangs.
+    /// A check counts as failed if it takes longer than this, for example because a network file system hangs.
     private static let longestCheck = Duration.seconds(10)
 
     private let lease: Lease
@@ -32,7 +32,7 @@ package struct Candidacy: Sendable {
     private let deadline: ContinuousClock.Instant?
     private let checks = DispatchQueue(label: "checking the host")
 
-    /// - Parameter lease: the lease that errors name.
+    /// - Parameter lease: the lease to name in error messages.
     package init(
         for lease: Lease,
         as contender: Contender,
@@ -47,7 +47,7 @@ package struct Candidacy: Sendable {
         self.deadline = deadline
     }
 
-    /// Calls `claim` until it returns the leases. Throws its errors, and `timedOut` if the check still fails at the deadline.
+    /// Calls `claim` until it returns the leases. Throws the errors of `claim`, or `timedOut` if the host still fails its check at the deadline.
     package func hold(_ claim: @escaping Claim) async throws -> [HeldLease] {
         var ordinary = self.contender
         (ordinary.priority, ordinary.requestsHandover) = (0, false)

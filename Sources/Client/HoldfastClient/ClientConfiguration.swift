@@ -165,7 +165,7 @@ extension ClientConfiguration {
         try NIOSSLCertificate.fromPEMBytes(Array(self.caCertificate.utf8))
     }
 
-    /// Whether all trusted authorities are the cluster's own. Their certificates are valid under any address.
+    /// Whether the client trusts only the cluster's own certificate authorities. Certificates that these have issued are valid for any address.
     package var trustsOnlyCluster: Bool {
         (try? self.authorities().allSatisfy { try $0.toDERBytes().contains("Holdfast cluster ".utf8) }) ?? false
     }
@@ -188,7 +188,7 @@ extension ClientConfiguration {
     }
 }
 
-/// Writes JSON or PEM text into the file itself, so that an existing one keeps its owner, permissions and links.
+/// Overwrites a file with JSON or PEM text in place, so that an existing file keeps its owner, permissions and links.
 package func rewriteText(_ text: [UInt8], at path: String, newMode: Int) throws {
     let file = open(path, O_WRONLY | O_CLOEXEC | (access(path, F_OK) == 0 ? 0 : O_CREAT | O_EXCL), mode_t(newMode))
     defer { close(file) }

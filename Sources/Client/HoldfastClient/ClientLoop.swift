@@ -14,7 +14,7 @@ final class ClientLoop: TaskExecutor {
     static let deadlines = ClientLoop()
 
     let eventLoop: any EventLoop
-    /// Most timers are cancelled long before their time. SwiftNIO would search all of its timers for each of them.
+    /// Stores the timers of this loop. Most of them are cancelled long before they are due, and SwiftNIO would search all of its own timers for each cancellation.
     private let timers: Timers
     private let steps = StepQueue()
     private let handshakes = Locked<[String: HandshakeQueue<FirstResult<Void>>]>([:])
@@ -39,7 +39,7 @@ final class ClientLoop: TaskExecutor {
         self.eventLoop.execute { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
     }
 
-    /// Starts a task on this loop. It must not run code of the program.
+    /// Starts a task on this loop. `body` must not call code of the program that uses the client, because that code could block the loop.
     @discardableResult
     func start(_ body: @escaping @Sendable () async -> Void) -> Task<Void, Never> {
         Task.detached(executorPreference: self) { await body() }
@@ -61,7 +61,7 @@ final class ClientLoop: TaskExecutor {
         self.steps.add(step, isHolder: isHolder, on: self.eventLoop)
     }
 
-    /// Calls `connect` when it is its turn; see `HandshakeQueue`. `connect` can throw `CancellationError` to pass its turn on.
+    /// Waits for a turn to connect to `address`, and then calls `connect`; see `HandshakeQueue`. `connect` can throw `CancellationError` to give the turn to the next caller.
     func handshake(with address: String, _ connect: @Sendable () async throws -> ControllerConnection) async throws
         -> ControllerConnection
     {

@@ -8,7 +8,7 @@ final class ClientMonitor: Sendable {
     /// Discards everything.
     static let none = ClientMonitor(logger: nil, metrics: NOOPMetricsHandler.instance)
 
-    /// Further lines are dropped while this many wait for the log handler.
+    /// While this many lines are queued for the log handler, further lines are dropped.
     private static let mostQueuedLines = 10_000
 
     private let logger: Logger?

@@ -10,14 +10,14 @@ extension [ControllerStatus] {
         guard let leader = self.leader else {
             return "no leader answers: start a majority of the controllers, and check the network"
         }
-        // Without the leader's reports, its followers do not know that it is broken.
+        // If the leader sends no reports, its followers cannot detect that it is broken. Then use only the leader's own status.
         let informed = leader.missingLinks == nil ? [leader] : self
         guard !informed.contains(where: { $0.canServe && $0.role != "standby" }) else { return nil }
         let cause = leader.problem ?? "it is not ready"
         return "the cluster cannot grant leases: repair the leader \(leader.address), because \(cause)"
     }
 
-    /// Lists the addresses of each cluster if they belong to more than one. Nil otherwise.
+    /// A message that lists the addresses of each cluster, if the controllers belong to more than one cluster. Nil otherwise.
     package var clusterConflict: String? {
         let clusters = Dictionary(grouping: self.filter { $0.clusterID != nil }, by: \.clusterID)
         guard clusters.count > 1 else { return nil }
@@ -29,7 +29,7 @@ extension [ControllerStatus] {
 
     /// The alarms of the cluster, or nil if no controller has reported them.
     ///
-    /// Alarms come from reports that can be seconds old. This leaves out those that the newer statuses contradict.
+    /// Alarms come from reports that can be seconds old. So alarms that contradict the newer statuses are omitted.
     package var alarms: [AlarmSummary]? {
         (self.leader?.alarms ?? self.compactMap(\.alarms).first)?.filter { !self.contradict($0) }
     }

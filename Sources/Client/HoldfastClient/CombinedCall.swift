@@ -4,8 +4,7 @@ import NIOCore
 
 /// Operations of different leases that a client sends as one call.
 ///
-/// They have the same method and time limit, because a response waits for its slowest operation. For the same reason,
-/// extensions share only a write and not a call: an overloaded leader delays those that are early or cannot succeed.
+/// The operations have the same method and time limit, because the response is sent only when the slowest operation has finished. For the same reason, each extension gets its own call, and shares only the write to the socket: an overloaded leader delays extensions that are early or cannot succeed.
 struct CombinedCall: Sendable {
     struct Kind: Equatable {
         let method: String
@@ -28,7 +27,7 @@ struct CombinedCall: Sendable {
         }
     }
 
-    /// Every controller accepts messages of this size, even one of release 0.8 with the smallest limit.
+    /// The size limit of a combined call, in bytes. Every controller accepts this size, even a controller of release 0.8 with the smallest limit.
     static let mostBytes = 8_000
 
     let kind: Kind

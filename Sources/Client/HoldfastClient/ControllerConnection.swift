@@ -233,8 +233,7 @@ public final class ControllerConnection: Sendable {
         }
     }
 
-    /// Cancels the waits and watches, but at most once a minute. The controller stores cancelled ones until their time limit, so
-    /// frequent changes of the controller would otherwise use up the limit of the connection.
+    /// Cancels the waits and watches, but at most once a minute. The controller stores cancelled calls until their time limit. If the client changed its controller often, these calls would otherwise use up the connection's limit for waits.
     func cancelPolls() {
         let isAllowed = self.nextCancellation.withLock { $0 <= .now }
         guard isAllowed else { return }
@@ -242,7 +241,7 @@ public final class ControllerConnection: Sendable {
         for poll in self.polls.withLock({ $0 }) { poll.cancel() }
     }
 
-    /// Whether the connection is open, and was not silent when a call timed out. A broken connection can stay open for minutes.
+    /// Whether the connection is open, and no call has timed out while the controller was silent. `isOpen` is not enough, because a broken connection can stay open for minutes.
     var isUsable: Bool { self.isOpen && !self.hasTimedOut.withLock { $0 } }
 
     private static func clientError(_ error: any Error, at address: String = "") -> any Error {

@@ -26,14 +26,14 @@ struct LeaderPreference {
     private var quietRate = TokenBucket(capacity: 10, interval: .milliseconds(100))
     private var nextMove = Uptime.zero
 
-    /// Counts a call that a follower has forwarded.
+    /// Counts a call that a follower has forwarded, and returns whether the client should now move to the leader.
     mutating func shouldMove(now: Uptime) -> Bool {
         guard !self.quietRate.take(now: now), now >= self.nextMove else { return false }
         self.pause(now: now)
         return true
     }
 
-    /// Call this when the client leaves a controller, so that it does not return to a failing leader at once.
+    /// Prevents moves for 10 s. Call this when the client leaves a controller, so that the client does not return to a failing leader at once.
     mutating func pause(now: Uptime) { self.nextMove = now + .seconds(10) }
 }
 
@@ -106,7 +106,7 @@ final class ControllerConnector: Sendable {
         await self.search.handle(.configured(new.controllers, keepsConnections: new.account == old.account))
     }
 
-    /// Uses what a response says about the cluster.
+    /// Reads the global time, the largest member id and the leader's address from a response, and acts on them.
     func learn(from response: JSONValue, on connection: ControllerConnection) {
         if let time = response["global-time-ms"]?.int { self.globalTime.update(time) }
         if let id = response["last-id"]?.int { self.found(lastID: id, on: connection) }
@@ -116,7 +116,7 @@ final class ControllerConnector: Sendable {
         self.loop.start { await self.search.handle(.prefer(leader)) }
     }
 
-    /// Asks a controller for the addresses of all members, if one was added since the last time.
+    /// Asks a controller for the addresses of all members, if `lastID` shows that a member was added since the previous request.
     private func found(lastID: Int64, on connection: ControllerConnection) {
         guard self.lastID.withLock({ exchange(&$0, with: max($0, lastID)) }) < lastID else { return }
         self.loop.start {

@@ -47,7 +47,7 @@ public struct Election: Sendable {
         self.session = session
     }
 
-    /// Waits until this program holds the lease, or one of its slots. The caller must end the record.
+    /// Waits until this program holds the lease, or one of its slots. The caller must later call `serviceEnded` on the returned record.
     ///
     /// - Parameters:
     ///   - timeToFail: see `FailureRecord.serviceStarted`.

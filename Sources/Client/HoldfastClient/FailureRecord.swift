@@ -3,9 +3,9 @@ import HoldfastUtilities
 
 /// Counts how often in a row the service of a contender with a priority has failed. Each value is for one tenure.
 ///
-/// The count belongs to the holder's name. The default name ends with its process, so the client stores that count in memory. For any
-/// other name, the record is a lease in the namespace `failures`. It is claimed when the service starts, and revoked only after a planned stop,
-/// so it also remains after a kill. It then expires by itself. If it cannot be written, the next process only keeps its priority.
+/// The count belongs to the holder's name. The default name is used by only one process, so the client stores its count in memory.
+///
+/// For any other name, the record is a lease in the namespace `failures`. This lease is claimed when the service starts, and revoked only after a planned stop. So it remains after the process was killed, and later expires. If the record cannot be written, the only consequence is that the next process keeps its priority.
 package struct FailureRecord: Sendable {
     /// A count that the client stores in memory, and when it no longer applies.
     struct Count {
@@ -87,7 +87,7 @@ package struct FailureRecord: Sendable {
             await self.remove(token: self.previous.token)
             var held = await self.write(failures: self.previous.failures + 1)
             for await event in self.events.stream {
-                // This only ends the extensions.
+                // This only stops extending the record. It does not revoke the record's lease.
                 await held?.release()
                 if case .ended(hasFailed: true) = event { break }
                 await self.remove(token: held?.token)
@@ -99,7 +99,7 @@ package struct FailureRecord: Sendable {
         }
     }
 
-    /// Keeps or removes the record, and waits for up to two seconds for that. Call this after the release of the service's lease.
+    /// Keeps the record if the service has failed, and otherwise removes it. Waits up to two seconds for this change. Call this after the release of the service's lease.
     package func serviceEnded(hasFailed: Bool) async {
         guard self.isInCluster else { return self.countInMemory(hasFailed: hasFailed) }
         self.client.outdatedRecords.withLock { records in

@@ -11,7 +11,7 @@ public final class HeldLease: Sendable {
         /// Why the process must not use the lease any more.
         package var endReason: String?
         package var isRevoked = false
-        /// Whether the lease has ended only because its grace period has begun. No other holder gets it before `safeUntil` then.
+        /// Whether the lease has ended only because its grace period has begun. If so, no other holder gets the lease before `safeUntil`.
         var isInGracePeriod = false
     }
 
@@ -36,7 +36,7 @@ public final class HeldLease: Sendable {
     public let grace: Duration
     private let state: Locked<State>
     private let context: HoldingContext
-    /// Receives the longest time to wait for the revoke.
+    /// Revokes the lease. The duration is the longest time to wait for the revoke.
     private let revoke: @Sendable (HeldLease, Duration) async -> Bool
     /// Nil for a lease in a session, which has no extensions of its own.
     private let stopExtending: (@Sendable () -> Void)?
@@ -115,7 +115,7 @@ public final class HeldLease: Sendable {
     /// - Returns: false if no controller has answered in time. The client then keeps trying in the background.
     @discardableResult
     public func release() async -> Bool {
-        // Wait less long for the revoke of a lease that is about to expire.
+        // If the lease is about to expire, use a shorter time limit for the revoke.
         await self.release(within: min(max(self.safeUntil - .now, .seconds(1)), LeaseClient.defaultTimeout))
     }
 
@@ -125,14 +125,14 @@ public final class HeldLease: Sendable {
         return await self.revoke(self, limit)
     }
 
-    /// Tells all users of the lease to stop. It is still extended until its release.
+    /// Tells all users of the lease to stop. The client still extends the lease until it is released.
     package func stopUsing() { self.end(because: "it was released", isLoss: false) }
 
     /// Gives up the lease without a revoke, so that no other holder gets it before its current time has passed.
     package func letExpire() {
         self.stopUsing()
         if let stopExtending = self.stopExtending { return stopExtending() }
-        // A lease in a session would last as long as the session.
+        // A lease in a session does not expire while the session lasts. So revoke it when `safeUntil` has passed.
         let loop = self.context.loop
         loop.schedule(after: self.safeUntil.timeLeft) { loop.start { await self.release() } }
     }

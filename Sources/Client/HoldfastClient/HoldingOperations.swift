@@ -21,7 +21,7 @@ package struct WaitRequest: Sendable {
 
 /// Sends each operation once.
 package protocol OperationSender: Sendable {
-    /// Calls `completion` once, on any thread. It receives an error only if the operation was not applied.
+    /// Sends one operation, and calls `completion` once, on any thread. `completion` receives an error only if the operation was not applied.
     func send(
         _ request: HoldingRequest,
         timeout: Duration,
@@ -29,8 +29,7 @@ package protocol OperationSender: Sendable {
     )
 }
 
-/// The operations with which one lease is held. `ControllerOperations` sends them to a controller. A controller performs them
-/// without a connection, for its plugins.
+/// The operations that are needed to hold one lease. `ControllerOperations` sends them to a controller. For its own plugins, a controller performs the operations directly, without a connection.
 package protocol HoldingOperations: Sendable {
     /// Returns nil if the caller must wait for `makeSender`.
     func readySender(for request: HoldingRequest) -> (any OperationSender)?

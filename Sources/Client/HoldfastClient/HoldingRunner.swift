@@ -13,8 +13,7 @@ actor HoldingRunner {
     private let operations: any HoldingOperations
     private let context: HoldingContext
     private let executor: any SerialExecutor
-    /// Reports why the claim waits. The runner drops it once the lease is held, because it could otherwise form a reference cycle
-    /// with the owner of the `HeldLease`.
+    /// Reports why the claim waits. The runner drops this closure once the lease is held, because the closure could otherwise form a reference cycle with the owner of the `HeldLease`.
     private var onWait: (@Sendable (WaitReason) -> Void)?
     private let onResult: (@Sendable (LeaseResult) -> Void)?
     private var start: ContinuousClock.Instant { self.context.start }
@@ -49,7 +48,7 @@ actor HoldingRunner {
         onResult: (@Sendable (LeaseResult) -> Void)? = nil
     ) {
         var claim = claim
-        // The holder must not lose its lease to a client that does not wait for it.
+        // A client that does not wait for the lease must not request a hand-over, because the holder would lose the lease for nothing.
         if waiting == .zero { claim.requestsHandover = false }
         self.claim = claim
         self.terms = terms
@@ -132,7 +131,7 @@ actor HoldingRunner {
         }
     }
 
-    /// Keeps a timer that fires earlier. That is harmless, because `handle` then sets the timer again.
+    /// Sets the timer, unless it is already set for an earlier time. Firing early is harmless, because `handle` then sets the timer again.
     private func setTimer(to deadline: Uptime, now: Uptime) {
         if let timer = self.timer, timer.deadline <= deadline { return }
         self.cancelTimer()
@@ -156,7 +155,7 @@ actor HoldingRunner {
         case .send(let attempt): self.send(attempt)
         case .wait(let event):
             var request = WaitRequest(event: event, claim: self.claim, orRevoking: self.held?.isRevoked == false)
-            // Most candidates soon become standbys and cancel this wait, but the controller stores it until its time limit.
+            // Use a short time limit. Most candidates soon become standbys and cancel this wait, but the controller stores the wait until its time limit.
             if event == .granted { request.timeout = .seconds(10) }
             if event != .granted, self.held == nil { request.longestSilence = self.terms.longestSilence }
             self.wait?.cancel()
@@ -179,7 +178,7 @@ actor HoldingRunner {
         case .reportRevoking:
             guard let held = self.held, !held.isRevoked else { return }
             held.markRevoked()
-            // The revoke has ended the wait, but a forced one can follow.
+            // The revoke has ended the previous wait. Wait again, because a forced revoke can follow.
             self.perform(.wait(.changed(since: max(held.token, UInt64(held.status.sessionVersion)))))
         case .lose(let reason): self.held?.end(because: reason)
         case .giveUp:
@@ -201,7 +200,7 @@ actor HoldingRunner {
         let hasHappened = try? await self.operations.wait(for: request)
         guard !Task.isCancelled else { return }
         guard hasHappened != true else { return self.handle(.waitEnded(request.event, hasHappened: true)) }
-        // All waits of a connection fail at the same time.
+        // All waits of a connection fail at the same time, so queue this step instead of retrying at once.
         self.inTurn { [wait = self.wait] runner in
             if runner.wait == wait { runner.handle(.waitEnded(request.event, hasHappened: false)) }
         }

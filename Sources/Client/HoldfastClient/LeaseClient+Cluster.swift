@@ -33,7 +33,7 @@ public struct ControllerStatus: Sendable, Hashable {
     var memberIDs: [String: UInt64] = [:]
     /// Whether the members of the cluster have ever changed.
     var hasChangedMembers = false
-    /// What the controller knows about all members.
+    /// The statuses of all members, as they have reported them to this controller.
     var reports: [ControllerStatus] = []
     /// Whether the status has come through a shared address, such as that of a load balancer.
     package var isBehindBalancer = false
@@ -53,7 +53,7 @@ public struct ControllerStatus: Sendable, Hashable {
     /// Creates the status of a controller that has not answered yet.
     public init(address: String) { self.address = address }
 
-    /// The status of all members. This controller knows the leader earlier than their reports show it.
+    /// The status of all members. The leader is taken from this controller's own status, which is newer than the members' reports.
     fileprivate var wholeCluster: [ControllerStatus] {
         self.reports.map { report in
             var status = report.id == self.id ? self : report
@@ -114,7 +114,7 @@ extension LeaseClient {
     /// Requests the status of all controllers at the same time, and returns it in the order of the configuration.
     ///
     /// After a change of the cluster's members, the result contains the current members in the order of their ids instead.
-    /// For controllers that the configuration does not list, it contains what they have last told the others, up to three seconds ago.
+    /// For a controller that the configuration does not list, the result contains its latest report to the other controllers. This report can be up to three seconds old.
     public func controllerStatuses() async -> [ControllerStatus] {
         var statuses = await [ControllerStatus].ofAllRunningMembers {
             await self.memberStatuses()
@@ -185,17 +185,16 @@ extension LeaseClient {
     /// Opens a separate connection to one controller. Close it when you no longer need it.
     ///
     /// - Parameter name: the controller's id, address or host name.
-    /// - Throws: `LeaseClientError`, with the code `configuration` unless exactly one controller has this name, or
-    ///   `CancellationError`.
+    /// - Throws: `LeaseClientError` or `CancellationError`. The code is `unreachable` if no controller answers, and `configuration` unless exactly one controller has this name.
     public func controller(_ name: String) async throws -> ControllerConnection {
         if (try? HostAndPort(name)) != nil { return try await self.connect(toMember: name) }
         return try await self.connect(toMember: self.controllerStatuses().member(name).address)
     }
 
-    /// Connects to the controller with this address. Behind a load balancer, first tries to reach it through that.
+    /// Connects to the controller with this address. If the client uses a load balancer, first tries to reach the controller through the balancer.
     private func connect(toMember address: String) async throws -> ControllerConnection {
         let configured = self.configuration.controllers
-        // The connections stay open during the search, so that a balancer that counts them also chooses another controller.
+        // Keep these connections open during the search. A balancer that chooses by the number of connections then also tries another controller.
         var others: [ControllerConnection] = []
         while others.count < 20, !configured.contains(address),
             self.connector.hasSharedAddress.withLock({ $0 }) == true,
@@ -250,6 +249,6 @@ extension [ControllerStatus] {
         }
     }
 
-    /// The controller that reports the role `leader`. During a change of leader, two can do so, and the higher term decides.
+    /// The controller that reports the role `leader`. During a change of leader, two controllers can report this role. The result is then the one with the higher term.
     package var leader: ControllerStatus? { self.filter { $0.role == "leader" }.max { $0.term ?? 0 < $1.term ?? 0 } }
 }

@@ -208,7 +208,7 @@ private struct PendingOperation {
     private var mayBeApplied = false
     /// Whether the client should repeat the operation, with the same id.
     private(set) var needsAnotherAttempt = true
-    /// Whether no earlier call has sent the operation. Otherwise, its caller may rely on the time limit of that call.
+    /// Whether this is the first call that sends the operation. If not, the caller may rely on the time limit of the earlier call.
     let isNew: Bool
 
     init(_ request: any LeaseRequest) {

@@ -110,8 +110,7 @@ extension LeaseClient {
     /// Claims a lease, and extends it until you call `HeldLease.release()` or close the client.
     ///
     /// While another holder has the lease, the contender is a candidate for it. Two calls never hold the lease at the same
-    /// time, even with the same contender. If the call throws an error, the client withdraws its claim. If that fails,
-    /// the error and the log say so, and a claim without an answer blocks the lease for at most 30 s.
+    /// time, even with the same contender. If the call throws an error, the client withdraws its claim. If the withdrawal fails, the error and the log report this. A claim that was not answered then blocks the lease for at most 30 s.
     ///
     /// - Parameters:
     ///   - lease: the lease to hold.

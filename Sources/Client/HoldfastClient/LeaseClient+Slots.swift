@@ -11,7 +11,9 @@ extension Lease {
 }
 
 extension LeaseClient {
-    /// Holds one of the slots of a lease, like `hold`. `HeldLease.lease` says which one; see `Lease.slots(_:)`.
+    /// Holds one of the slots of a lease, like `hold(_:as:waiting:onWait:)`. `HeldLease.lease` is the slot that was granted; see `Lease.slots(_:)`.
+    ///
+    /// - Throws: `LeaseClientError` or `CancellationError`. The code is `notValid` unless `count` is from 1 to 64. After the time `waiting`, the code is `leaseHeld` if other holders have the slots, and otherwise `timedOut`.
     public func hold(
         _ lease: Lease,
         slots count: Int,
@@ -60,9 +62,11 @@ extension LeaseClient {
         }
     }
 
-    /// Claims the slot that the holder already has, or else the first free one. It stays held for its duration, even if this program ends.
+    /// Claims the slot that the holder already has, or else the first free slot. The slot stays held for the requested duration, even if this program ends.
     ///
-    /// The outcome is `held` if there is no such slot. After the outcome `unknown`, find out with `resolve` before you claim again.
+    /// The outcome is `held` if other holders have all slots. After the outcome `unknown`, call `resolve` to find out the result before you claim again.
+    ///
+    /// - Throws: `LeaseClientError` or `CancellationError`. The code is `notValid` if the request has a priority or is otherwise not valid, or if `count` is not from 1 to 64. Other codes mean that no controller accepted the call.
     public func claim(_ request: ClaimRequest, slots count: Int, timeout: Duration = LeaseClient.defaultTimeout)
         async throws -> LeaseResult
     {
@@ -84,6 +88,8 @@ extension LeaseClient {
     }
 
     /// Returns the slot that a holder has, so that it can be extended or revoked. Nil if the holder has none.
+    ///
+    /// - Throws: `LeaseClientError` or `CancellationError`. The code is `notValid` unless `count` is from 1 to 64. The other errors are those of `check`.
     public func slot(of lease: Lease, count: Int, heldBy holder: String, instance: String? = nil) async throws -> Lease?
     {
         let holder = self.configuration.resolving(holder: holder)
@@ -95,7 +101,7 @@ extension LeaseClient {
 }
 
 extension [LeaseStatus] {
-    /// Returns the holder's slot with the most time left. A holder that has waited can have others, which expire within seconds.
+    /// Returns the holder's slot with the most time left. A holder that has waited for a slot can briefly have further slots, which expire within seconds.
     func slot(heldBy holder: String, instance: String?) -> Lease? {
         self.filter { $0.holder == holder && $0.instance == instance }.max {
             $0.expiresIn ?? .zero < $1.expiresIn ?? .zero

@@ -27,7 +27,7 @@ extension LeaseClient {
         do {
             let lease = try await self.chooseSlot(for: request, of: count, until: deadline, onWait: onWait, holdShared)
             let held = try await holdShared(lease, request.duration, deadline.timeLeft, onWait)
-            // This only ends the extensions.
+            // This only stops extending the lease. It does not revoke the lease.
             await held.release()
             guard var grant = results.withLock({ $0.grants[held.token] }) else {
                 preconditionFailure("a lease is held without a grant")

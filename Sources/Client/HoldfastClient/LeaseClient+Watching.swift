@@ -134,7 +134,7 @@ extension LeaseClient {
         self.watchCount.withLock { $0 += 1 }
         defer { self.watchCount.withLock { $0 -= 1 } }
         while true {
-            // With many watches, some call reveals a failed controller soon even if each waits longer.
+            // With many watches, each call can wait longer. One of the calls still ends soon, and reveals a failed controller.
             let longest = Double(min(1 + self.watchCount.withLock { $0 } / 10, 11))
             // Without a cursor, wait for changes for only 1 ms. The response contains a cursor, from which the next
             // call continues. So no changes between two calls are lost.
@@ -186,7 +186,7 @@ extension LeaseClient {
             do { return try await call() } catch let error as LeaseClientError
                 where error.mayEndLater && !error.isOverQuota
             {
-                // One failed controller is not an outage. A check of any lease tries the others, and needs a leader.
+                // One failed controller is not an outage. So check an arbitrary lease: this call tries the other controllers, and succeeds only if there is a leader.
                 do { _ = try await self.check("any") } catch let failure as LeaseClientError where failure.mayEndLater {
                     try onContact(.lost(failure.message))
                     _ = try await self.untilAvailable { try await self.check("any") }

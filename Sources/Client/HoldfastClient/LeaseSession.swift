@@ -35,8 +35,9 @@ public final class LeaseSession: Sendable {
 
     /// Claims a lease in this session, runs `body`, and then revokes the lease.
     ///
-    /// If the lease or the session is lost, `body` is cancelled. The parameters and errors are the same as for
-    /// `LeaseClient.withLease`. The error is `notValid` if the session already uses the lease.
+    /// If the lease or the session is lost, `body` is cancelled. The parameters are the same as for `LeaseClient.withLease`.
+    ///
+    /// - Throws: the errors of `body` and of `hold`, or `LeaseClientError` with the code `leaseLost`. The code is `notValid` if the session already uses the lease.
     public func withLease<Value: Sendable>(
         _ lease: Lease,
         waiting: Duration? = nil,
@@ -56,8 +57,9 @@ public final class LeaseSession: Sendable {
 
     /// Claims a lease in this session, and holds it until you call `HeldLease.release()` or the session ends.
     ///
-    /// `Contender` and `LeaseClient.hold` explain the parameters and errors. The error is `notValid` if the session already
-    /// uses the lease, and `leaseLost` if the session has ended.
+    /// `Contender` and `LeaseClient.hold` explain the parameters.
+    ///
+    /// - Throws: `LeaseClientError` or `CancellationError`, as for `LeaseClient.hold`. The code is `notValid` if the session already uses the lease, and `leaseLost` if the session has ended.
     public func hold(
         _ lease: Lease,
         waiting: Duration? = nil,
@@ -68,7 +70,7 @@ public final class LeaseSession: Sendable {
     ) async throws -> HeldLease {
         var request = self.request(for: lease)
         request.value = value
-        // Only a candidacy has a priority. The holder must not lose its lease to a client that does not wait for it.
+        // Only a candidacy has a priority. A client that does not wait for the lease must not request a hand-over, because the holder would lose the lease for nothing.
         if waiting != .zero || priority != 0 {
             (request.priority, request.requestsHandover) = (priority, requestsHandover && waiting != .zero)
         }

@@ -30,8 +30,7 @@ public struct OperationID: Sendable, CustomStringConvertible {
 
     /// Creates a new id.
     ///
-    /// The first 30 digits are random. Ids that the process creates within a millisecond can share them. Keep ids private,
-    /// because another account could use one to block these operations before they are applied.
+    /// The first 30 digits are random. Ids that the process creates within a millisecond can share these digits. Keep ids private, because another account that knows an id could block the operations with these digits before they are applied.
     public init() {
         let now = ContinuousClock.now
         let (high, low) = Self.generator.withLock { $0.next(now: now) }
@@ -75,7 +74,7 @@ public struct OperationID: Sendable, CustomStringConvertible {
     var sentLimit: Int64? { self.limit.withLock { if case .chosen(let limit) = $0 { limit } else { nil } } }
 
     /// Lets the next attempt choose a new limit if the current one has passed, and no attempt can have been applied.
-    /// A controller that is out of date reports a time that is too early.
+    /// This can happen if the limit was computed from the time of an outdated controller, which is too early.
     func discardPassedLimit(now: GlobalTimeEstimate) {
         guard let limit = self.sentLimit, limit < now.estimate() ?? 0, !self.mayBeInLog.withLock({ $0 }) else { return }
         self.limit.withLock { $0 = .notChosen }

@@ -3,8 +3,7 @@ import HoldfastUtilities
 
 /// Pings a controller, and closes the connection if the controller is silent for too long. Thread-safe.
 ///
-/// There is at least one ping a minute, because controllers disconnect clients without pings, unless the account belongs to a user.
-/// Standbys need more of them: they rarely send anything else, and would not notice a frozen controller.
+/// The client sends at least one ping a minute, because controllers disconnect clients that send no pings, unless the account belongs to a user. Standbys need more frequent pings. They rarely send anything else, and would otherwise not notice a frozen controller.
 final class Pinger: Sendable {
     private struct State {
         /// The longest silence that each wait accepts, with the number of such waits.
@@ -36,7 +35,7 @@ final class Pinger: Sendable {
 
     func stop() { self.state.withLock { $0.task.take() }?.cancel() }
 
-    /// Any response shows that the controller works, even if it is too busy to answer a ping in time.
+    /// Records that the controller has answered a call. Any response shows that the controller works, even if it is too busy to answer a ping in time.
     func recordResponse() { self.state.withLock { $0.lastResponse = .now } }
 
     func hasResponse(since time: ContinuousClock.Instant) -> Bool { self.state.withLock { $0.lastResponse > time } }
@@ -61,7 +60,7 @@ final class Pinger: Sendable {
             guard let isAlive = try? await self.pingWhenDue() else { return }
             guard !isAlive else { continue }
             self.onSilence()
-            // Holders share the connection, and late answers to their extensions still count.
+            // Delay the closing. Holders share the connection, and can still use late answers to their extensions.
             guard (try? await self.loop.sleep(for: Self.closingDelay)) != nil else { return }
             return await self.rpc.close()
         }

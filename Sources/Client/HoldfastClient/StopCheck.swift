@@ -40,7 +40,7 @@ package enum StopCheck: Equatable {
         }
     }
 
-    /// Whether there are `count` controllers of which each has a link to each other one.
+    /// Whether there are `count` controllers that all have links to each other.
     private static func hasConnectedGroup(of count: Int, in statuses: [ControllerStatus]) -> Bool {
         count == 0
             || statuses.indices.contains {
@@ -73,7 +73,7 @@ extension ControllerStatus {
         return self.missingLinks == nil ? "it does not report its links" : nil
     }
 
-    /// Whether at least one of the two reports the link, and neither misses it.
+    /// Whether this controller has a link to `other`. At least one of the two must report its links, and neither may report this link as missing.
     fileprivate func hasLink(to other: ControllerStatus) -> Bool {
         (self.missingLinks ?? other.missingLinks) != nil && self.missingLinks?[other.id ?? 0] == nil
             && other.missingLinks?[self.id ?? 0] == nil
@@ -87,7 +87,7 @@ package struct SafePeriod {
     /// What controllers report about others can be this old.
     private static let reportDelay = Duration.milliseconds(4_500)
 
-    /// When the first result of the unbroken safe period has arrived.
+    /// When the current series of `safe` results began. Nil if the latest result was not `safe`.
     private var start: Uptime?
 
     package init() {}

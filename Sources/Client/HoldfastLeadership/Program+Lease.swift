@@ -15,9 +15,7 @@ extension Program {
     /// ```
     ///
     /// The program starts when the lease is granted, with `HOLDFAST_LEASE`, `HOLDFAST_HOLDER` and `HOLDFAST_TOKEN` in its environment.
-    /// While another holder has it, the manifold is a healthy standby. The program ends before the lease does, even if the agent is frozen.
-    /// The same holds for its probe, and for the programs of all manifolds that need it. The lease is released when the last of them has ended.
-    /// If it is lost earlier, the manifold waits again, and `run` throws a `ProgramError`.
+    /// While another holder has the lease, the manifold is a healthy standby. The program ends before the lease does, even if the agent is frozen. So do its probe and the programs of all manifolds that need this manifold. The lease is released when all these programs have ended. If the lease is lost earlier, the manifold waits for it again, and `run` throws a `ProgramError`.
     ///
     /// After a failure, the program waits without its priority for 15 s. That time doubles with each failure in a row.
     /// With `slots`, this many copies can run at once, and `HOLDFAST_SLOT` numbers them from 1.

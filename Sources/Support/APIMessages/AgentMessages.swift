@@ -26,7 +26,7 @@ package struct RecentLines: Codable, Sendable {
         package let message: String
         /// True if the program has not written the end of this line yet. Otherwise nil.
         package let isUnfinished: Bool?
-        /// True if the agent has written the line about the worker. Otherwise nil.
+        /// True if the line is a message of the agent about the worker, and not the worker's own output. Otherwise nil.
         package let isEvent: Bool?
 
         package init(time: Double, worker: String?, message: String, isUnfinished: Bool, isEvent: Bool) {

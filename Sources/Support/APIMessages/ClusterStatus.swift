@@ -27,7 +27,7 @@ package struct ClusterStatus: Codable, Sendable, Hashable {
     /// The largest id that the cluster has used. Nil if its members have never changed.
     package var lastID: UInt64?
     package var links: [LinkStatus]?
-    /// What each member has last told this controller.
+    /// The latest report that this controller has received from each member.
     package var reports: [MemberReport]?
     /// The alarms of the whole cluster that the client may see.
     package var alarms: [AlarmSummary]?

@@ -90,7 +90,7 @@ package struct WorkerList: Decodable, Sendable {
         package let abandoned: Int
         package let details: [String: String]?
         package let detailsMissing: String?
-        /// The state in the words of the command `status`. An agent of release 0.8 does not send this or the next value.
+        /// The state as the command `status` shows it. An agent of release 0.8 sends neither `label` nor `unchangedForMilliseconds`.
         package let label: String?
         package let unchangedForMilliseconds: Int?
 

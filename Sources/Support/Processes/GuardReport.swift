@@ -4,7 +4,7 @@ package import Glibc
 /// A message from a supervisor to the guard of a running program.
 package enum GuardRequest: Codable, Sendable {
     case event(StopRules.Event)
-    /// A signal for the first process. Only its parent knows whether the id still refers to that process.
+    /// Asks the guard to send a signal to the first process. Only the guard, as the parent, can be sure that the id still refers to that process.
     case signal(Int32)
     /// `lease run` has received a signal. If `isForGroup` is true, all processes in its process group have received it too.
     case received(Int32, isForGroup: Bool)

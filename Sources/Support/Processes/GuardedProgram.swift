@@ -118,7 +118,7 @@ package struct GuardedProgram {
 
     package mutating func handle(_ event: StopRules.Event) { self.rules.handle(event, now: .sinceBoot()) }
 
-    /// A search for the program's processes that ends when they must be killed.
+    /// A new search for the program's processes. The search ends early at the time when the processes must be killed.
     private var processes: ProcessTree {
         ProcessTree(until: self.rules.isKilling ? nil : self.rules.killTime, inspectsShells: true)
     }
@@ -208,7 +208,7 @@ package struct GuardedProgram {
         }
     }
 
-    /// Kills a process, and its process group unless the supervisor belongs to that.
+    /// Kills a process. Also kills its process group, unless the supervisor belongs to that group.
     private func killWithGroup(_ process: pid_t, _ killedGroups: inout Set<pid_t>) {
         let group = getpgid(process)
         // For `killpg`, 0 means the caller's group, and 1 means all processes.

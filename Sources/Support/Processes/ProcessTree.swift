@@ -52,7 +52,7 @@ package struct ProcessTree: Sequence, IteratorProtocol {
     private let inspectsShells: Bool
     /// The standard input of this process, which the program has inherited.
     private var ownInput: String?
-    /// Whether this process looks like a background job itself. Its descendants then do too.
+    /// Whether this process itself looks like a background job. If so, all its descendants look like background jobs too.
     private var isInBackground = false
     /// The folders in `/proc` of the processes that the search has found, beginning with that of this process.
     private var folders: [String] = []
@@ -142,7 +142,7 @@ package struct ProcessTree: Sequence, IteratorProtocol {
         if self.inspectsShells {
             let input = try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(folder)/fd/0")
             let ignored = status.signals("SigIgn")
-            // A shell that reads the output of its command also wakes up without a signal.
+            // A wait for a pipe does not count, because a shell that reads the output of its command also wakes up without a signal.
             let isWaiting =
                 status["State"].first?.first == "S"
                 && !String(decoding: contents(ofProcFile: "\(folder)/wchan"), as: UTF8.self).contains("pipe")

@@ -27,7 +27,7 @@ struct SignalTargets {
     /// Whether a later search can find further targets.
     var needsSearches: Bool { self.hasSparedConsumer || self.hasPassedShell || !self.watchedShells.isEmpty }
 
-    /// Returns the process `first`, or else the programs that it runs if it is a shell.
+    /// Returns the programs that the process `first` runs if it is a shell. Otherwise returns `first` itself.
     static func programs(behind first: pid_t, for signal: Int32, in processes: [Descendant]) -> [pid_t] {
         var targets = SignalTargets(signal: signal)
         let programs = Set(targets.next(adding: [first], in: processes, now: .zero)).subtracting(targets.passedShells)
@@ -88,7 +88,7 @@ struct SignalTargets {
         }
     }
 
-    /// In `server | tee log`, the consumer must outlive the server, which would otherwise die from SIGPIPE.
+    /// Returns the chosen processes that get the signal now. Processes that read a pipe get it later: in `server | tee log`, `tee` must outlive the server, which would otherwise die from SIGPIPE.
     private mutating func dueProcesses(in processes: [Descendant], now: Uptime) -> [pid_t] {
         let running = processes.filter { self.chosen.contains($0.id) && !$0.isZombie }
         if running.contains(where: { !$0.readsPipe && !self.passedShells.contains($0.id) }) {

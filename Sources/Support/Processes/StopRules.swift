@@ -84,7 +84,7 @@ package struct StopRules {
             if case .signalled = termination { self.isInterrupted = true }
             if !self.options.waitsForJobs { self.beginStop(within: Self.killDelay, now: now) }
         case .deadlines(let new):
-            // A program that ignores the stop signal must still end, so SIGKILL is no longer postponed after it.
+            // Once a deadline has passed, new deadlines cannot postpone SIGKILL. A program that ignores the stop signal must still end.
             if !self.isLate || new.kill < self.deadlines?.kill ?? .zero { self.deadlines = new }
         case .extend(let time): if self.isStopping { self.extendedUntil = now + time }
         case .kill: self.beginKill(.request, now: now)
@@ -148,7 +148,7 @@ package struct StopRules {
         self.leftBehind = processes.first { !$0.isZombie && !$0.readsPipe }?.name
     }
 
-    /// How long no signal becomes due without an event. Nil means no limit.
+    /// Returns the time until the next signal can become due, if no event happens. Nil means no limit.
     package func pause(now: Uptime) -> Duration? {
         // No event announces new processes or orphans, so the caller has to keep looking for them.
         if let since = self.killingSince { return min(now - since, .milliseconds(50)) }
@@ -182,7 +182,7 @@ package func signalName(of number: Int32) -> String {
     holdfast_signal_name(number).map { "SIG\(String(cString: $0))" } ?? "signal \(number)"
 }
 
-/// Returns the number of a signal such as `SIGWINCH`, `WINCH` or `SIGRTMIN+3`, or nil if there is no such signal. SIGSTOP cannot end a program, and gives nil too.
+/// Returns the number of a signal such as `SIGWINCH`, `WINCH` or `SIGRTMIN+3`, or nil if there is no such signal. Also returns nil for SIGSTOP, because it cannot end a program.
 package func signalNumber(named name: String) -> Int32? {
     let name = name.trimmingPrefix("SIG")
     guard name == "RTMIN" || name.hasPrefix("RTMIN+") else {

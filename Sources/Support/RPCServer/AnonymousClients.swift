@@ -7,7 +7,7 @@ import NIOCore
 /// If there are too many, old ones are closed to accept new ones. So clients that only keep connections open cannot lock out
 /// other clients, not even those with the same address.
 ///
-/// An address's budget limits how many handshakes begin. Those that have begun are closed last, because their clients would repeat the work.
+/// The budget of an address limits how many TLS handshakes begin. Connections that have begun their handshake are closed last, because their clients would repeat this work.
 final class AnonymousClients: Sendable {
     private struct Connection {
         var id: UInt64
@@ -24,8 +24,7 @@ final class AnonymousClients: Sendable {
         /// The connections that have cost nothing yet, because they are silent or wait for the budget.
         var unstarted: [Connection] { self.connections.filter { !$0.hasBegunHandshake } }
 
-        /// Removes the oldest unstarted connection. If there are only a few, removes the oldest of all instead. Otherwise stalled
-        /// handshakes would leave new clients no time to begin theirs.
+        /// Removes the oldest unstarted connection. If at most a quarter of the connections are unstarted, removes the oldest of all connections instead. Otherwise stalled handshakes would leave new clients no time to begin their own handshakes.
         mutating func removeLeastValuable() -> Connection {
             let hasEnough = self.connections.count { !$0.hasBegunHandshake } * 4 > self.connections.count
             return self.connections.remove(at: self.connections.firstIndex { hasEnough && !$0.hasBegunHandshake } ?? 0)

@@ -26,8 +26,7 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     private(set) var hasUnreadBytes = false
     private let server: ServerContext
     private var context: ChannelHandlerContext?
-    /// The budgets that the client's work is charged to. The connection waits for one after the other. So a client that
-    /// waits for its own budget does not use up a shared one.
+    /// The budgets that the client's work is charged to. The connection waits for one budget after the other. So a client that waits for its own budget does not use up a shared budget.
     private var budgets: [ClientBudget] = []
     private var pause: (timer: Scheduled<Void>, budget: ClientBudget, bytes: Int)?
     /// The cost that has not been charged yet. It is negative at first, because the cost of the handshake includes the

@@ -35,7 +35,7 @@ final class RPCDispatcher: Sendable {
 
     /// Starts a message if it is an ordinary request. If `isDraining` is true, rejects it instead.
     ///
-    /// - Parameter isAlone: whether the connection has no other ordinary request. Its response is then not collected with others.
+    /// - Parameter isAlone: whether the connection has no other ordinary request in progress. If so, the response does not wait to be sent together with other responses.
     func handle(_ text: ByteBuffer, isDraining: Bool, isAlone: Bool) -> Outcome {
         let bytes = text.readableBytes
         let message: RPCMessage

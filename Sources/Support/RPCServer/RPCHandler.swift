@@ -20,7 +20,7 @@ package protocol RPCHandler: Sendable {
     /// thread may call `send`, exactly once.
     func respond(to request: HTTPRequest, _ send: @escaping @Sendable (HTTPResponse) -> Void)
 
-    /// Called for each request that is handled when the server has been behind with this connection for more than a second.
+    /// Called for each request that is handled after the connection has had a backlog of requests for more than a second.
     func requestWasDelayed()
 
     /// Called when the connection was closed, on the connection's event loop.

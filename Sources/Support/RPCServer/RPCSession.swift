@@ -76,13 +76,13 @@ final class RPCSession: ChannelDuplexHandler {
     private var isScanning = false
     /// Whether the received bytes may contain another message.
     private var hasInput = false
-    /// Since when requests have waited without a break, in the buffer or in the socket.
+    /// The time since which the connection has always had waiting requests, in the buffer or in the socket. Nil if there is no backlog.
     private var backlogStart: NIODeadline?
     /// Responses that are not encoded yet, because the client has not read the earlier ones.
     private var responses = Deque<Response>()
     /// The total `encodedBytes` of `responses`.
     private var responseBytes = 0
-    /// Whether `proceed` is running. It can be called again by the events that it causes.
+    /// Whether `proceed` is running. The events that `proceed` causes can call it again.
     private var isProceeding = false
     private var isReadPostponed = false
     private var lastReceived = NIODeadline.now()
@@ -151,7 +151,7 @@ final class RPCSession: ChannelDuplexHandler {
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
-        // The previous read may have emptied the socket although it filled the buffer.
+        // After a pause, assume that the backlog has ended. The previous read may have emptied the socket although it filled the buffer.
         if !self.hasInput, NIODeadline.now() - self.lastReceived > .milliseconds(500) { self.backlogStart = nil }
         self.lastReceived = .now()
         self.isPingSent = false
@@ -167,7 +167,7 @@ final class RPCSession: ChannelDuplexHandler {
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         self.unwritableSince = context.channel.isWritable ? nil : .now()
-        // A client that reads slowly causes its own backlog.
+        // Reset the backlog, because a client that reads slowly has caused the delay itself.
         self.backlogStart = nil
         self.proceed()
         context.fireChannelWritabilityChanged()
@@ -320,7 +320,7 @@ final class RPCSession: ChannelDuplexHandler {
     private func checkMemory() {
         guard let channel = self.context?.channel else { return }
         var unsent: Int { (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0 }
-        // A parsed request needs several times the memory of its text. For ordinary requests, the handler limits that.
+        // A parsed request needs several times the memory of its text. For ordinary requests, the handler limits this additional memory.
         var requests: Int { self.socket.bufferedBytes + self.ordinary.bytes + 8 * self.waitsAndScans.bytes }
         guard !self.limiter.setMemory(unsent + requests + self.responseBytes) else { return }
         self.server.warn(

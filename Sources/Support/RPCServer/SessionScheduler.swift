@@ -74,8 +74,7 @@ final class SessionScheduler {
         }
     }
 
-    /// An event loop reads its sockets only when no task is ready. The first timers can expire during the tasks that the
-    /// requests have caused, so wait for several in a row.
+    /// Calls `run` after `count` short timers in a row, so that the event loop can read its sockets first. An event loop reads only when no task is ready. One timer is not enough, because it can expire during the tasks that the requests have caused.
     private func run(afterTimers count: Int) {
         guard count > 0 else { return self.run() }
         self.eventLoop.assumeIsolated().scheduleTask(in: .microseconds(10)) { self.run(afterTimers: count - 1) }

@@ -6,13 +6,13 @@ import HoldfastUtilities
 package final class Console: Sendable {
     /// One or more lines that were written together.
     package struct Batch: Sendable {
-        /// Counts the batches of this process.
+        /// The sequence number of this batch among all batches of this process.
         package let number: Int
         package let time: Date
         package let worker: String?
         package let bytes: [UInt8]
         package var isUnfinished = false
-        /// Whether the agent has written the line about the worker.
+        /// Whether the line is a message of the agent about the worker, and not the worker's own output.
         package var isEvent = false
     }
 

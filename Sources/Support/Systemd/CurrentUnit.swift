@@ -16,7 +16,7 @@ public enum CurrentUnit {
 
     /// Returns a credential from `LoadCredential=` or `SetCredential=`.
     ///
-    /// systemd copies credentials to memory when it starts the service, at most 1 MiB. A reload does not renew them.
+    /// systemd copies credentials to memory when it starts the service, at most 1 MiB. A reload does not renew them, so restart the service after a credential has changed.
     ///
     /// - Throws: `SystemdError` if the unit has no such credential.
     public static func credential(_ name: String) throws(SystemdError) -> [UInt8] {

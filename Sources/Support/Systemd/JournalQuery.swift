@@ -11,14 +11,19 @@ public struct JournalEntry: Sendable, Hashable {
     public var cursor: String
     /// When the journal received the entry.
     public var time: Date
-    /// The values of each field, cut to 64 KiB. A field can be repeated, but the journal keeps neither the order nor duplicates.
+    /// The values of each field, cut to 64 KiB. A field can be repeated. Its values are a set, because the journal keeps neither their order nor duplicates.
     public var fields: [String: Set<String>]
 
     /// The value of a field such as `MESSAGE`, or the smallest value if there are several.
     public subscript(field: String) -> String? { self.fields[field]?.min() }
 }
 
-/// Selects entries from the journal of this machine, in all namespaces.
+/// Selects entries by field, cursor and time from the journal of this machine, in all namespaces.
+///
+/// ```swift
+/// let query = JournalQuery(matching: [["_SYSTEMD_UNIT": "web.service"]], from: .end)
+/// try await query.read(follow: true) { print($0["MESSAGE"] ?? "") }
+/// ```
 ///
 /// Entries that the user may not read are omitted without an error. Members of the group `systemd-journal` can read all.
 public struct JournalQuery: Sendable, Hashable {
@@ -27,6 +32,8 @@ public struct JournalQuery: Sendable, Hashable {
         /// The oldest entry.
         case beginning
         /// The next entry that will be written.
+        ///
+        /// From systemd 254 on, a reader at the end of the journal finds new entries only after it has moved back by one entry. The query takes this step for you.
         case end
         /// The first entry at or after this time.
         case time(Date)
@@ -38,7 +45,7 @@ public struct JournalQuery: Sendable, Hashable {
     private let start: Start
     private var isNewestFirst = false
 
-    /// Creates a query for the entries that have all the fields of at least one alternative. No alternatives select all entries.
+    /// Creates a query for the entries that have all the fields of at least one alternative. If `alternatives` is empty, the query selects all entries.
     public init(matching alternatives: [[String: String]] = [], from start: Start = .beginning) {
         self.alternatives = alternatives.contains([:]) ? [] : alternatives
         self.start = start

@@ -18,7 +18,7 @@ public struct LogLine: Sendable {
     /// Set if an external program has written the line.
     var output: ProgramLine?
 
-    /// The fields for a program's line, which looks as if systemd had run the program. The command `logs` finds it by `AGENT`.
+    /// Returns the journal fields for a line of a program. The entry looks as if systemd had run the program. The command `logs` finds the entry by the field `AGENT`.
     func journalFields(of output: ProgramLine, agent: String) -> [[UInt8]] {
         let worker = self.metadata["manifold"] ?? agent
         let fields = [

@@ -13,7 +13,9 @@ public struct PassedDescriptor: Sendable, Hashable {
         holdfast_sd_is_socket_inet(self.descriptor, AF_UNSPEC, Int32(SOCK_STREAM.rawValue), 1, 0) > 0
     }
 
-    /// Returns the descriptors with this name. systemd 252 to 257 pass stored descriptors newest first.
+    /// Returns the descriptors with this name.
+    ///
+    /// systemd 252 to 257 pass stored descriptors newest first. So find a descriptor by its name, and not by its position in `all`.
     public static func named(_ name: String) -> [PassedDescriptor] { self.all.filter { $0.name == name } }
 
     /// All passed descriptors. Empty if the process was started without any. Can be used from any thread.

@@ -1,10 +1,8 @@
 /// A limit for the number of requests in flight that keeps their queues short, whatever the distance to the server is.
 ///
-/// While the limit is in use and answers are prompt, it doubles with each round trip. When they are late, it shrinks as quickly. An answer is
-/// late if it takes clearly longer than the fastest recent one. This is delay-based congestion control, as in LEDBAT (RFC 6817).
+/// While the limit is in use and answers are prompt, the limit doubles with each round trip. When answers are late, the limit shrinks equally quickly. An answer is late if it takes clearly longer than the fastest recent answer. This is delay-based congestion control, as in LEDBAT (RFC 6817).
 package struct AdaptiveWindow: Sendable {
-    /// The fastest answer is forgotten after one or two of these periods, because the network can change. A period lasts until the limit
-    /// has been at its minimum. Otherwise the window's own queue would count as distance, and grow with each period.
+    /// The fastest answer is forgotten after one or two of these periods, because the network can change. A period ends only after the limit has been at its minimum. Otherwise the measured round trip would include the time in the queue that this window causes, and the queue would grow with each period.
     private static let period = Duration.seconds(5)
     /// How long a request may wait behind others.
     private static let queueTime = Duration.milliseconds(40)
@@ -30,7 +28,7 @@ package struct AdaptiveWindow: Sendable {
         return min(current, self.fastest.previous ?? current)
     }
 
-    /// Call this for each request. `inFlight` includes it.
+    /// Call this for each request. `inFlight` includes the new request.
     package mutating func recordRequest(inFlight: Int, now: Uptime) {
         // A limit that was not in use for a while says nothing about the server's present capacity.
         if let lastFull = self.lastFull, now - lastFull > Self.period { self.setLimit(0) }

@@ -1,7 +1,7 @@
 /// The secrets of this process, which logs, errors and reports must not show. Thread-safe.
 package enum KnownSecrets {
     package static let placeholder = "<secret>"
-    /// Shorter texts occur in ordinary words and numbers, where a placeholder would reveal them.
+    /// The length of the shortest secret that is hidden. Shorter texts also occur in ordinary words and numbers, where a placeholder would reveal the secret.
     private static let shortest = 6
     private static let finder = Locked<SecretFinder?>(nil)
 
@@ -38,7 +38,7 @@ package enum KnownSecrets {
         Self.finder.withLock { $0 }?.hide(in: bytes) ?? bytes
     }
 
-    /// How many of these bytes can be shown before the following ones are known, without revealing a part of a secret.
+    /// Returns how many of these bytes can be shown now. The remaining bytes could be the beginning of a secret that later bytes complete.
     package static func safeLength(of bytes: [UInt8]) -> Int {
         Self.finder.withLock { $0 }?.safeLength(of: bytes) ?? bytes.count
     }
@@ -64,7 +64,7 @@ private struct SecretFinder {
         let secrets = self.buckets.flatMap(\.self)
         var length = text.count
         func mayBegin(_ secret: [UInt8], at start: Int) -> Bool { zip(secret, text[start...]).allSatisfy(==) }
-        // A shorter length can split another secret that overlaps the first one.
+        // Repeat, because the shorter length can split another secret that overlaps the first one.
         while let start = secrets.compactMap({ secret in
             (max(length - secret.count + 1, 0)..<length).first { mayBegin(secret, at: $0) }
         }).min() {

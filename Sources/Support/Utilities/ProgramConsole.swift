@@ -36,7 +36,7 @@ package protocol ProgramConsole: Sendable {
     func backlog(of stream: StandardStream) -> Int
 }
 
-/// An agent sets this unless it has a log handler of its own.
+/// The console for the output of external programs. An agent sets it, unless the agent has a log handler of its own.
 package let programConsole = Locked<(any ProgramConsole)?>(nil)
 
 extension ArraySlice<UInt8> {

@@ -14,7 +14,7 @@ package struct ProgramDeadlines: Codable, Hashable, Sendable {
         self.init(stop: stop, kill: kill)
     }
 
-    /// Calls `send` after each change of one of the leases, until the task is cancelled. It must read and send the current deadlines.
+    /// Calls `send` after each change of one of the leases, until the task is cancelled. `send` must read and send the current deadlines.
     package static func follow(_ changes: [AsyncStream<Void>], send: @escaping @Sendable () -> Void) async {
         // Without this lock, older deadlines could be sent after newer ones.
         let lock = Locked(())

@@ -49,8 +49,7 @@ package final class HostResolver: Sendable {
         _ = await results.prefix(names.count).contains(true)
     }
 
-    /// Returns the IP addresses of a host, or none. With `takesTurn`, each call begins with another one, because they can be
-    /// different controllers. Otherwise they have the order that the system prefers.
+    /// Returns the IP addresses of a host, or an empty array if the look-up fails. With `takesTurn`, each result begins with another address, because the addresses can belong to different controllers. Otherwise the addresses have the order that the system prefers.
     package func addresses(of name: String, on loop: any EventLoop, takesTurn: Bool = true) -> EventLoopFuture<[String]>
     {
         guard !name.isIPAddress else { return loop.makeSucceededFuture([name]) }
