@@ -14,24 +14,23 @@ package struct APILimits: Sendable, Hashable {
     /// The limit for all leases, candidacies and pins of the cluster.
     package var stateBytes = LeaseLimits.defaultStateBytes
 
-    // These limits apply to each account, on each controller. Administrators have only those for memory and waits.
+    // The maximum number of connections of one account. This limit and the following ones apply to each account separately, and to each controller unless stated otherwise. Administrators are subject only to the limits for memory and waits.
 
     package var accountConnections = 1_000
-    /// How fast an account may send lease operations, or 0 for no limit. Revokes and the renewals that a holder needs
+    /// The rate at which an account may send lease operations, in bytes per second, or 0 for no limit. Revokes and the renewals that a holder needs
     /// to keep its lease are exempt.
     package var accountBytesPerSecond = 0
     package var accountScanBytesPerSecond = 4 << 20
     package var accountMemoryBytes = 64 << 20
     package var accountWaits = 20_000
-    /// The limit for held leases and candidacies together, in the whole cluster.
+    /// The maximum number of held leases plus candidacies that one account can have in the whole cluster.
     package var accountLeases = 100_000
-    /// The limit for pins, in the whole cluster.
+    /// The maximum number of pins that one account can have in the whole cluster.
     package var accountPins = 10_000
 
     package init() {}
 
-    /// Lowers the limit of connections, so that other controllers, the log and the engine's socket can always open files. Also ensures
-    /// that one account cannot use all connections.
+    /// Lowers the maximum number of connections, so that file descriptors remain for other controllers, the log and the engine's socket. Also ensures that one account cannot use all connections.
     package mutating func reserveFiles(of openFiles: Int) {
         self.server.connections = min(
             self.server.connections,

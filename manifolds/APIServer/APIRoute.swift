@@ -45,7 +45,7 @@ struct APIRouter: Sendable {
     /// See `APIServerOptions.canFoundAlone`.
     var canFoundAlone: @Sendable () -> Bool = { false }
 
-    /// Routes a request on the port for clients. It also accepts other controllers, for clusters that have no peer addresses.
+    /// Routes a request on the port for clients. This port also accepts other controllers, for clusters that have no peer addresses.
     func route(_ request: HTTPRequest) -> RouteDecision {
         if let route = APIRoute(path: request.path) { return self.session(route, RouteDecision.rpc) }
         if let file = DashboardFile.all[request.path] { return .respond(HTTPResponse(file)) }
@@ -178,7 +178,7 @@ extension HTTPResponse {
 
 /// Returns when the threads of the API server and Raft have responded. Both the watchdog and `/live` rely on this.
 ///
-/// Raft does not have to run or to have a leader, because a restart would not help with that.
+/// Raft does not have to run or to have a leader, because a restart of the controller would not solve those problems.
 package func waitForEventLoops(and raft: (any RaftService)?) async {
     for loop in MultiThreadedEventLoopGroup.singleton.makeIterator() { try? await loop.submit {}.get() }
     await raft?.ping()

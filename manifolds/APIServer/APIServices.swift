@@ -65,7 +65,7 @@ final class APIServices: Sendable {
     /// This controller's newest identity.
     var identity: ControllerIdentity { self.currentIdentity.value }
 
-    /// Whether this controller can serve and has caught up with the leader, as far as it can tell without a call.
+    /// Whether this controller can serve and has caught up with the leader, according to its local status.
     var isCaughtUp: Bool {
         guard let status = self.raft.current?.status else { return false }
         return status.isCaughtUp && (status.role != .leader || status.isServing) && self.health.canServe
@@ -74,21 +74,21 @@ final class APIServices: Sendable {
     /// The global time according to this controller's replica. `nil` while Raft is not running or has applied nothing.
     var globalTime: GlobalTime? { self.raft.current.map(\.globalTime).flatMap { $0 == .zero ? nil : $0 } }
 
-    /// The address of the leader, unless this controller leads or knows none.
+    /// The address of the leader. `nil` if this controller is the leader, or if the leader is unknown.
     var otherLeader: String? {
         self.raft.current.map(\.status).flatMap { $0.role == .leader ? nil : $0.leader?.address }
     }
 
     /// The position after the last change that this controller has applied. `nil` while Raft is not running.
     ///
-    /// Get it before reading leases. A watch that begins at this position then misses no change after the read.
+    /// Get the cursor before reading leases. A watch that begins at this position then misses no change after the read.
     var cursor: WatchCursor? { self.raft.current?.status.cursor }
 }
 
 // MARK: Using the lease manager
 
 extension APIServices {
-    /// Returns the lease manager. Waits for it during a restart, but not after that has taken too long.
+    /// Returns the lease manager, and waits for it if it is restarting. Does not wait if `health.endsOperations` is true, because the outage has then lasted too long.
     private func leaseManager(within timeout: Duration) async throws -> any LeaseService {
         if let leases = self.leases.current { return leases }
         return try await self.leases.value(timeout: self.health.endsOperations ? .zero : timeout)

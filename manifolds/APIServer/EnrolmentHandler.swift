@@ -12,7 +12,7 @@ import NIOPosix
 /// Answers the calls of an empty controller; see `Enrolment`.
 package struct EnrolmentHandler: RPCHandler {
     private let describe: @Sendable () -> Enrolment.Answer
-    /// Admits the caller. Nil if this controller has no data either.
+    /// Adds the caller to the cluster. Nil if this controller is empty too.
     private var admit: (@Sendable (Enrolment.Request) async throws -> [String: String])?
 
     package init(describe: @escaping @Sendable () -> Enrolment.Answer) { self.describe = describe }
@@ -45,7 +45,7 @@ package struct EnrolmentHandler: RPCHandler {
             return .respond(HTTPResponse(.forbidden, "this path needs the cluster's secret"))
         }
         return .rpc { connection in
-            // The connection must not outlive a rotation of the authority.
+            // Limit the lifetime of the connection, so that it does not stay open after the authority was replaced.
             connection.eventLoop.scheduleTask(in: .seconds(15)) { connection.close("the enrolment has taken too long") }
             return self
         }

@@ -98,7 +98,7 @@ extension RPCFailure {
         )
     }
 
-    /// A method throws this instead of a refusal that newer log entries could change. The client never receives it: the
+    /// A method throws this error if it would reject a call, but newer log entries could change that decision. The client never receives the error. Instead, the
     /// session brings the replica up to date, and then calls the method again. See `FacadeCall.replicaDelay`.
     static let needsCurrentReplica = RPCFailure.tryAgain("this controller may be out of date", retryAfter: nil)
 

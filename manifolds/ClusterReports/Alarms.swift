@@ -44,7 +44,7 @@ extension ClusterView {
     /// An alarm whose name begins with `Holdfast` must have the same threshold as that alert in Packaging/monitoring/alerts.yml.
     func findAlarms() -> [Alarm] {
         let offsets = self.controllers.filter { self.report(of: $0) != nil }.map(\.clockOffset).sorted()
-        // With two clocks, assume that this controller's is the correct one.
+        // With only two controllers, assume that this controller's clock is correct.
         let median = offsets.count > 2 ? offsets[offsets.count / 2] : 0
         var alarms = self.clusterAlarms
         // Without a leader, this controller's leases may be outdated.

@@ -56,7 +56,7 @@ struct ClusterView: Sendable {
         var clockOffset = 0.0
         /// Why there is no connection to the controller, or `nil` if there is one.
         var linkFailure: String?
-        /// When this controller last had a connection to it.
+        /// When this controller was last connected to that controller.
         var lastConnected: Uptime?
     }
 
@@ -100,13 +100,13 @@ struct ClusterView: Sendable {
         }
     }
 
-    /// The followers that report that they could lead. If there are none, those that send no reports.
+    /// The followers that report that they could lead. If there are none, returns the controllers that have no recent report.
     var possibleLeaders: [UInt64] {
         let able = self.controllers.filter { self.report(of: $0)?.couldLead == true }
         return (able.isEmpty ? self.controllers.filter { self.report(of: $0) == nil } : able).map(\.id)
     }
 
-    /// Returns the links that a controller lacks although the controllers at their other ends run.
+    /// Returns the links of the controller `id` that are disconnected although the controller at the other end is running.
     func brokenLinks(of id: UInt64) -> [LinkStatus] {
         (self.report(of: id)?.links ?? []).filter { link in
             guard !link.connected else { return false }
@@ -143,7 +143,7 @@ struct ClusterView: Sendable {
     /// See `ClusterReports.linkProblem`.
     var linkProblem: String? {
         let hasReports = self.controllers.contains { $0.id != self.id && $0.report?.links != nil }
-        // The only voter of a cluster leads it without reports from others.
+        // The only voter of a cluster can be the leader without receiving reports from other controllers.
         guard hasReports || self.leader?.id == self.id else { return "no other controller has reported its links yet" }
         return self.brokenLinks(of: self.id).first.map { "no link to controller \($0.id) at \($0.address)" }
     }
@@ -179,7 +179,7 @@ struct ClusterView: Sendable {
         }
     }
 
-    /// Replaces this controller's history with that of another controller, if that one reaches further back.
+    /// Replaces this controller's history with that of another controller, if the other history reaches further back.
     mutating func receive(_ history: History, now: Uptime) {
         self.hasReceivedHistory = true
         if history.periods.count > self.history.periods.count { (self.history, self.historyChanged) = (history, now) }

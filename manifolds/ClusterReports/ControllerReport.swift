@@ -5,7 +5,7 @@ import HoldfastLeases
 import HoldfastResources
 import HoldfastUtilities
 
-/// What a controller tells the others about itself every second. A value is `nil` while the worker that measures it is stopped.
+/// The status that a controller sends to the other controllers every second. A value is `nil` while the worker that measures it is stopped.
 struct ControllerReport: Sendable, Codable, Equatable {
     /// A worker that needs an operator's attention.
     struct Problem: Sendable, Codable, Equatable {
@@ -21,7 +21,7 @@ struct ControllerReport: Sendable, Codable, Equatable {
     var term: UInt64?
     var leader: UInt64?
     var leases: Int?
-    /// How much of its limit the state uses.
+    /// The size of the lease state, in percent of its limit.
     var statePercent: Int?
     /// On the leader, how many committed entries each other controller lacks.
     var lags: [UInt64: UInt64] = [:]
@@ -38,7 +38,7 @@ struct ControllerReport: Sendable, Codable, Equatable {
     var links: [LinkStatus]?
     var digest: StateDigest?
     var availableBytes: UInt64?
-    /// In seconds since 1970.
+    /// When the certificate expires, in seconds since 1970.
     var certificateExpiry: Double?
     /// Why the first rejected plugin was rejected.
     var rejectedPlugin: String?

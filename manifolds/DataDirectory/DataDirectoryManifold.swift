@@ -15,7 +15,7 @@ extension Manifold {
         Manifold(.dataDirectory) {
             try DataDirectory(path: path).checkVersion()
             let lock = try DirectoryLock(directory: path)
-            // Check this before the controller contacts any other.
+            // Check this before the controller contacts any other controller.
             do { try LogOrigin.check(DataDirectory(path: path).raftLog) } catch {
                 lock.release()
                 throw error

@@ -15,7 +15,7 @@ struct HealthEvent {
     }
 }
 
-/// Reports each lasting problem that keeps the controller from serving, and the end of the last one.
+/// Reports each lasting problem that keeps the controller from serving. Also reports when the last of these problems has ended.
 struct ServingReports {
     private var reported: String?
 

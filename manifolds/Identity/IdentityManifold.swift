@@ -16,7 +16,7 @@ extension Manifold {
     package static func identity(last: LastIdentity, tls: @escaping @Sendable () -> TLSSettings) -> Manifold {
         Manifold(.identity, needs: .dataDirectory) { directory in
             let identity = try last.load(from: directory)
-            // The worker repeats this, and logs the error.
+            // Ignore an error here, because the worker applies the settings again and logs the error.
             _ = try? identity.certificates.apply(tls(), now: Date())
             let file = directory.file("addresses.json")
             try? HostResolver.shared.remember(
@@ -75,7 +75,7 @@ struct IdentityWorker: Worker {
         }
     }
 
-    /// Saves the starts of other controllers. Throws if one of them has found that this controller must not run.
+    /// Saves the starts of other controllers. Throws if another controller has found that this controller must not run.
     private func saveStarts(_ logger: Logger) async throws {
         guard let starts = self.identity.starts else { return }
         defer { try? starts.save() }

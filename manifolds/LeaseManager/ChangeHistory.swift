@@ -31,7 +31,7 @@ struct ChangeHistory: Sendable {
     /// How many changes `answer` reads in one call.
     static let scanLimit = 4_096
 
-    /// The maximum number of stored changes. One with long texts counts as several.
+    /// The maximum number of stored changes. A change with long texts counts as several changes.
     let limit: Int
     private var models: [String: Model] = [:]
     private var weight = 0
@@ -76,7 +76,7 @@ struct ChangeHistory: Sendable {
         return (entry.events, gap)
     }
 
-    /// Removes old changes of the busiest models. Each model can keep an equal share, plus what the quieter ones do not need.
+    /// Removes old changes of the busiest models. Each model can keep an equal share, plus what the less busy models do not need.
     private mutating func makeSpace() {
         var free = self.limit - self.limit / 16
         let names = self.models.sorted { $0.value.weight < $1.value.weight }.map(\.key)

@@ -7,7 +7,7 @@ import HoldfastUtilities
 extension LeaseManagerWorker {
     func check(_ keys: [LeaseKey], timeout: Duration) async throws -> [LeaseRecord?] {
         let raft = try await self.currentReplica(timeout: timeout)
-        // Acquire the lock for each lease, because counting the candidates of all would delay Raft.
+        // Acquire the lock separately for each lease. Counting the candidates of all leases under one lock would delay Raft.
         return keys.map { key in
             raft.read { state in
                 guard let lease = state.lease(key) else {

@@ -37,9 +37,9 @@ extension LeaseManagerWorker {
         if current.map({ condition.isMet(by: $0, of: key) }) ?? true { self.askLeaderWhetherFree(key, for: number) }
     }
 
-    /// Asks the leader who holds a lease, and wakes the clients that waited for this; see `WaitQueue`.
+    /// Asks the leader who holds a lease, and wakes the clients whose wait is over according to the answer; see `WaitQueue`.
     ///
-    /// - Parameter number: the only client to wake. `nil` means all that wait at the time of this call. For later ones, the
+    /// - Parameter number: the only client to wake. `nil` means all clients that wait at the time of this call. For clients that begin to wait later, the
     ///   answer may be too old.
     func askLeaderWhetherFree(_ key: LeaseKey, for number: UInt64? = nil) {
         let numbers = number.map { $0...$0 } ?? 0...self.waiters.lastNumber
@@ -54,7 +54,7 @@ extension LeaseManagerWorker {
     func followEvents(of raft: any RaftService) async {
         // Subscribe before the first lookup, so that no event is missed.
         let events = raft.events { entry in
-            // If no client has to be told, storing a few changes takes less time than waking this task. Do not ask `waiters` and
+            // If no client has to be notified, storing a few changes takes less time than waking this task. Do not ask `waiters` and
             // `watchers`, because clients can hold their locks for a long time.
             let isQuiet =
                 self.eventRequests.load(ordering: .sequentiallyConsistent)
@@ -121,7 +121,7 @@ extension LeaseManagerWorker {
         let raft = try await self.currentReplica(timeout: timeout)
         let base = raft.read { $0.cursorBase }
         guard cursor.index > base else { return false }
-        // Ask Raft itself, because it publishes its status only after it has completed the read. If it has stopped, the status is final.
+        // Ask Raft itself instead of reading its status, because Raft publishes the status only after it has completed the read. If Raft has stopped, the status is final.
         return await withCheckedContinuation { continuation in
             raft.whenApplied(cursor.index - base - 1, deadline: self.now) {
                 continuation.resume(returning: !$0 && cursor > raft.status.cursor)

@@ -94,8 +94,7 @@ final class LeaseWaiters: Sendable {
 
     func removeAbandoned() { self.change { $0.queue.removeAbandoned() } }
 
-    /// Ends the waits of holders and standbys if a controller was added since the last call. These clients send little else, so only
-    /// the response makes them learn its address in time.
+    /// Ends the waits of holders and standbys if a controller was added since the last call. These clients make few other calls, so they need the response to the wait to learn the new controller's address in time.
     func update(lastMemberID id: UInt64) {
         self.change { state in
             let previous = state.lastMemberID ?? id
@@ -104,7 +103,7 @@ final class LeaseWaiters: Sendable {
         }
     }
 
-    /// Sends an error to all waiting clients. With the reason `stopping`, also rejects later ones.
+    /// Sends an error to all waiting clients. With the reason `stopping`, also rejects later waits.
     func endAll(because reason: Rejection.Reason) {
         self.change { state in
             if reason == .stopping { state.isClosed = true }

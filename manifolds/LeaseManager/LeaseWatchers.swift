@@ -4,8 +4,7 @@ import HoldfastUtilities
 
 /// The clients that watch for changes of holders, and the history of changes. Thread-safe.
 ///
-/// A change wakes a waiting watch with the cursor just before that change. Its own task then reads the changes, so large
-/// answers delay no other account.
+/// When a change occurs, a waiting watch receives only the cursor just before that change. The watch's own task then reads the changes, so large answers do not delay other accounts.
 final class LeaseWatchers: Sendable {
     typealias Completion = @Sendable (Result<WatchAnswer, LeaseServiceError>) -> Void
 
@@ -88,7 +87,7 @@ final class LeaseWatchers: Sendable {
         return id
     }
 
-    /// Ends a watch for which there were no changes. It receives the current position.
+    /// Ends a watch for which there were no changes. The watch receives the current position.
     func end(_ id: UInt64) {
         let (watch, end) = self.state.withLock { state in
             let watch = state.watches.removeValue(forKey: id)
@@ -116,7 +115,7 @@ final class LeaseWatchers: Sendable {
         for (watch, cursor) in woken { watch.wake(at: cursor) }
     }
 
-    /// Sends an error to all watching clients. With the reason `stopping`, also rejects later ones.
+    /// Sends an error to all watching clients. With the reason `stopping`, also rejects later watches.
     func endAll(because reason: Rejection.Reason) {
         let watches = self.state.withLock { state in
             if reason == .stopping { state.isClosed = true }

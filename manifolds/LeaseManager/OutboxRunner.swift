@@ -61,7 +61,7 @@ final class OutboxRunner: Sendable {
 
     func count(_ body: (inout LeaseStatistics) -> Void) { self.state.withLock { body(&$0.statistics) } }
 
-    /// Adds a call. One without operations asks the leader for a read index.
+    /// Adds a call. A call without operations asks the leader for a read index.
     ///
     /// On an event loop, the calls of one turn are assessed and sent together.
     func add(_ call: LeaseCall) {
@@ -91,7 +91,7 @@ final class OutboxRunner: Sendable {
         self.send()
     }
 
-    /// Ends all calls. With the reason `stopping`, also rejects later ones.
+    /// Ends all calls. With the reason `stopping`, also rejects later calls.
     func endAll(because reason: Rejection.Reason) { self.change { state, _ in state.outbox.endAll(because: reason) } }
 
     /// Sends the operations that are due. Also call this when Raft's status or the lease transport has changed.

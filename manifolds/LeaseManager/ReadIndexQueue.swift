@@ -75,7 +75,7 @@ final class ReadIndexQueue: Sendable {
     }
 
     /// Stores reads that must wait until the local replica has applied the log entry at their index. After `close`,
-    /// they get an error instead.
+    /// the reads get an error instead.
     func keep(_ reads: IndexedReads) {
         let isKept = self.state.withLock { state in
             if !state.isClosed { state.unapplied.append(reads) }

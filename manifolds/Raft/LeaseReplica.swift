@@ -82,11 +82,11 @@ struct LeaseMachine: ReplicatedStateMachine {
         var timeBefore: GlobalTime
         /// The global time after the log entry was applied.
         var timeAfter: GlobalTime
-        /// The state for the next digest. Every replica captures it at the same entry: the first of each `digestInterval`.
+        /// The state for the next digest. Every replica captures it at the same entry: the first entry of each `digestInterval`.
         var stateToCompare: FrozenState?
     }
 
-    /// In milliseconds of global time.
+    /// The time between two digests, in milliseconds of global time.
     private static let digestInterval: UInt64 = 60_000
 
     let replica: LeaseReplica

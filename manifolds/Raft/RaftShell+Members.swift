@@ -62,7 +62,7 @@ struct LagReports {
 
     /// Returns the controllers that have fallen behind or have caught up since the last call.
     ///
-    /// - Parameter stored: the last index of each other controller. Empty if this one is not the leader.
+    /// - Parameter stored: the last index of each other controller. Empty if this controller is not the leader.
     mutating func update(_ stored: [UInt64: LogIndex], commit: LogIndex, now: Uptime) -> (
         behind: [UInt64], recovered: [UInt64]
     ) {

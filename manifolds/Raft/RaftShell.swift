@@ -42,7 +42,7 @@ final class RaftShell {
         var halted: (NodeHalt) -> Void
         /// Called with the committed configuration when it has changed.
         var membersChanged: (ClusterConfiguration) -> Void = { _ in }
-        /// Records which entries the other controllers have stored, and knows which ones they expect this controller to have.
+        /// Records which entries the other controllers have stored. Also contains the last entry that they expect this controller to have.
         var starts: StartHistory?
         /// Whether messages can be sent to a controller now.
         var isConnected: (ServerID) -> Bool = { _ in true }
@@ -197,8 +197,7 @@ final class RaftShell {
             guard case .appendEntries = message else { return }
             for next in self.waitingForDisk.removeValue(forKey: peer) ?? [] { self.send(next, to: peer) }
         case .failed(let reason):
-            // If this was a write of the term and vote, later actions have waited for it. They must not be performed
-            // without it, so remove them.
+            // If this was a write of the term and vote, later actions have waited for it. Those actions must not be performed after the write has failed, so remove them.
             self.isSaving = false
             let halts = self.actions.compactMap { if case .halt(let halt) = $0 { halt } else { nil } }
             self.actions.removeAll()
@@ -289,9 +288,9 @@ final class RaftShell {
 
     func send(_ message: Message, to peer: ServerID) {
         if case .appendEntries = message {
-            // Do not read entries for a peer that cannot receive them. The node repeats them with a later heartbeat.
+            // Do not read entries for a peer that cannot receive them. The node sends the entries again with a later heartbeat.
             if message.lacksData, !self.parts.isConnected(peer) { return }
-            // The peer would reject entries that arrive before earlier ones, so they wait. If too many wait, they are lost.
+            // The peer would reject entries that arrive before earlier entries, so later messages wait here. If too many are waiting, further messages are dropped.
             if let count = self.waitingForDisk[peer]?.count {
                 if count < 1_024 { self.waitingForDisk[peer]?.append(message) }
                 return

@@ -10,11 +10,11 @@ struct Stability {
     private static let shortestStall = Duration.seconds(1)
     /// How long a controller must work after an interruption.
     private static let recovery = Duration.seconds(6)
-    /// Two interruptions within this time count as a loop. The controller must then work for longer than it did between them.
+    /// Two interruptions within this time count as a loop of crashes or stalls. To become stable, the controller must then work for longer than it did between the two interruptions.
     private static let longestLoop = Duration.seconds(60)
 
     private var lastObservation: Uptime
-    /// When the latest interruption has ended, and the time between the two latest ones, or zero if they are not a loop.
+    /// `end` is when the latest interruption ended. `loop` is the time between the two latest interruptions, or zero if they do not count as a loop.
     private var interruption: (end: Uptime, loop: Duration)?
     private var wasStalled = false
 
@@ -52,7 +52,7 @@ struct RunMarker {
 
     init(in directory: DataDirectory) { self.path = directory.file("raft.running") }
 
-    /// Creates the file. Returns when the previous one was created, if it still exists.
+    /// Creates the file. If the file of the previous run still exists, returns the time at which that file was created.
     func create() -> Uptime? {
         let previous = (try? FileManager.default.attributesOfItem(atPath: self.path))?[.modificationDate] as? Date
         self.remove()

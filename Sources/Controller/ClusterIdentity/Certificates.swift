@@ -28,7 +28,7 @@ package struct Certificates: Sendable {
     let peerTLS: NIOSSLContext
     /// Like `serverTLS`, but uses `external` if there is one, unless the client asks for the name `juju-apiserver`.
     let clientPortTLS: NIOSSLContext
-    /// Later versions of these certificates share this value.
+    /// The operator's certificate, if there is one. Renewed copies of these certificates share this value.
     let external: Locked<ExternalCertificate?>
 
     /// When the first of the certificates in use expires.
@@ -36,7 +36,7 @@ package struct Certificates: Sendable {
         min(self.own.expiry, self.issuer.expiry, self.external.withLock { $0?.expiry } ?? .distantFuture)
     }
 
-    /// Whether an authority that `earlier` trusted is not trusted any more. Connections that relied on it must then be closed.
+    /// Whether an authority that `earlier` trusted is not trusted any more. Connections that relied on that authority must then be closed.
     package func hasRemovedAuthority(since earlier: Certificates) -> Bool {
         !earlier.authorities.allSatisfy(self.authorities.contains)
     }

@@ -66,7 +66,7 @@ package struct ClusterAuthority: Sendable {
         let certificate = try Certificate(
             name: "controller-\(controller.id)",
             key: key,
-            // Start the validity with that of the authority, because this machine's clock can be ahead of the others.
+            // The certificate is valid from the same time as the authority, because this machine's clock can be ahead of the clocks of other machines.
             validity: min(issuer.notBefore, now)...now + lifetime,
             issuer: issuer,
             issuerKey: try PrivateKey(pem: self.pem.privateKey),
@@ -121,7 +121,7 @@ package struct ClusterBootstrap: Sendable {
     /// The name of the administrator's account.
     package static let administrator = "user-admin"
 
-    /// With a `secret`, the cluster gets its authority and administrators, and `administratorToken` is empty.
+    /// Creates a cluster. If `secret` is set, the cluster uses the secret's authority and administrators, and `administratorToken` is empty.
     package init(
         controllers: [ClusterController],
         model: String? = nil,

@@ -132,7 +132,7 @@ package struct ClusterDescription: Sendable, Hashable, Codable {
 
     /// Checks a list of controllers, whose ids begin with 1.
     ///
-    /// - Parameter isNew: whether they found a cluster. Otherwise, their number can be even.
+    /// - Parameter isNew: whether these controllers are founding a new cluster. Only an existing cluster can have an even number of controllers.
     package static func validate(_ controllers: [ClusterController], isNew: Bool = true) throws(IdentityError) {
         var cluster = Self(clusterID: "", controllerID: 1, model: "", controllers: controllers, accounts: [])
         cluster.lastID = isNew ? nil : UInt64(controllers.count)

@@ -4,7 +4,7 @@ package import NIOSSL
 
 /// The identity of this controller: its cluster, and its certificates. Copies share the certificates, which can be renewed.
 package struct ControllerIdentity: Sendable {
-    /// The description at the time of loading. `members` has the current controllers.
+    /// The description of the cluster at the time when the identity was loaded. `members` has the current controllers.
     package let cluster: ClusterDescription
     package let members: MemberList
     /// `nil` if the controller has no data directory, as in tests.

@@ -1,6 +1,6 @@
 import HoldfastUtilities
 
-/// How a controller without data becomes a member of a cluster. It asks the others, and then founds, joins or waits.
+/// How a controller without data becomes a member of a cluster. The controller queries the other controllers. Then it founds a cluster, joins one, or waits.
 ///
 /// The calls use the port for controllers. Both sides prove with their certificates that they have the `ClusterSecret`.
 /// Release 0.8 sends none of the optional fields except `replacedID`.
@@ -14,20 +14,20 @@ package enum Enrolment {
         case admit = "Admit"
     }
 
-    /// What a controller says about itself.
+    /// A controller's description of itself.
     package struct Answer: Codable, Sendable, Hashable {
         package enum State: Codable, Sendable, Hashable {
             case empty
             /// The controller may be about to store its first data.
             case enrolling
-            /// `leadingTerm` is nil unless it is the leader.
+            /// The controller is a member of a cluster. `leadingTerm` is nil unless the controller is the leader.
             case member(cluster: String, leadingTerm: UInt64?)
         }
 
         /// The responder's own address. Stale DNS can lead two names to the same controller.
         package let address: String
         package let state: State
-        /// The members that a member knows, or else the list in the settings.
+        /// The members of the cluster if the responder is a member. Otherwise, the controllers in the responder's settings.
         package let controllers: [ClusterController]
         /// A random text that identifies the process of an empty controller.
         package var process: String?
@@ -43,9 +43,9 @@ package enum Enrolment {
     package struct Request: Codable, Sendable, Hashable {
         package let cluster: String
         package let controller: ClusterController
-        /// The former member at this address. A delayed request thus cannot remove the member that a later one has added.
+        /// The id of the former member at this address. The leader compares this id, so that a delayed request cannot remove a member that a later request has added.
         package let replacedID: UInt64?
-        /// The caller's `Answer.process`. The leader must find it at the caller's address.
+        /// The caller's `Answer.process`. The leader checks that the process at the caller's address answers with the same value.
         package let process: String?
     }
 
@@ -58,9 +58,9 @@ package enum Enrolment {
     /// Decides what an empty controller does next.
     ///
     /// - Parameters:
-    ///   - own: what the controller says about itself.
-    ///   - hasBackup: whether it would found the cluster from a backup.
-    ///   - answers: by the address that was asked, including its own.
+    ///   - own: the controller's description of itself.
+    ///   - hasBackup: whether the controller would found the cluster from a backup.
+    ///   - answers: the answer from each address that was queried, including the controller's own address.
     ///   - problems: why other addresses have not answered.
     package static func step(
         of own: Answer,
@@ -94,7 +94,7 @@ package enum Enrolment {
                     + "If their data is lost, see 'Restore a backup' in containers.md"
             )
         }
-        // A leader of release 0.8 does not verify the address, so this controller must have reached itself there.
+        // A leader of release 0.8 does not verify the address. So this controller must have received its own answer from that address.
         guard leader.protocols != nil || answers[own.address]?.process == own.process else {
             return .wait(reason: "\(own.address) does not lead to this controller: check \"address\" and DNS")
         }

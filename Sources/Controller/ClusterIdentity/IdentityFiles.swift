@@ -72,7 +72,7 @@ package struct IdentityFiles: Sendable, Hashable {
         )
     }
 
-    /// Throws if another release has written the data directory in a format that this one cannot read. Changes no file.
+    /// Throws if another release has written the data directory in a format that this release cannot read. Changes no file.
     ///
     /// Accepts a missing or damaged `cluster.json`, which `readDescription` reports.
     package func checkVersion() throws(IdentityError) {
@@ -112,7 +112,7 @@ package struct IdentityFiles: Sendable, Hashable {
 
     // MARK: Renewing
 
-    /// Whether a certificate with this expiry should be renewed, which is in the last third of its time.
+    /// Whether a certificate with this expiry should be renewed. That is the case in the last third of its lifetime.
     static func isDue(_ expiry: Date, now: Date) -> Bool { expiry < now + ClusterAuthority.year / 3 }
 
     /// Returns the trusted authority whose key is in the file `key`, by default in `authorityKey`.

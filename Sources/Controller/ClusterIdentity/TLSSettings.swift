@@ -37,7 +37,7 @@ package struct TLSSettings: Sendable, Hashable {
     }
 }
 
-/// A certificate from another authority than the cluster's, after it has been checked.
+/// A checked certificate whose issuer is not the cluster's authority.
 struct ExternalCertificate: Sendable {
     let pem: CertificateAndKey
     let expiry: Date

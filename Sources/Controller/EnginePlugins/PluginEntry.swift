@@ -2,7 +2,7 @@ public import DependencyEngine
 
 /// Passes the type of a plugin from its shared object to the program. Only the file `Entry.swift` of the plugin SDK uses this class.
 ///
-/// Both sides can use it, because a plugin does not contain its own copy of this module.
+/// Both the plugin and the program can use the class, because a plugin does not contain its own copy of this module.
 public final class PluginEntry {
     typealias Function = @convention(c) () -> UnsafeMutableRawPointer?
 

@@ -27,7 +27,7 @@ package struct PluginLoader: Sendable {
 
     /// Loads a private copy of a plugin, and returns its main type. If the file itself were loaded, overwriting it would crash the process.
     ///
-    /// If a file with this name is already loaded, only checks the new version, and returns the type of the old one.
+    /// If a file with this name is already loaded, only checks the new version, and returns the type from the version that is already loaded.
     package func load(_ bytes: [UInt8], named name: String, checksum: UInt64) throws(SharedObjectError)
         -> any EnginePlugin.Type
     {
@@ -40,7 +40,7 @@ package struct PluginLoader: Sendable {
 
     private func open(_ bytes: [UInt8], named name: String, checksum: UInt64) throws(SharedObjectError) -> SharedObject
     {
-        // A file in memory also works if all writable file systems forbid code. Swift's module of the C library lacks this function.
+        // The copy is a file in memory, which can be loaded even if all writable file systems forbid executing code. `memfd_create` is looked up by name, because Swift's module of the C library does not declare it.
         typealias Function = @convention(c) (UnsafePointer<CChar>, UInt32) -> Int32
         let closeOnExec: UInt32 = 1
         let descriptor =

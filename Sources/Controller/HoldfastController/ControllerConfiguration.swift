@@ -104,7 +104,7 @@ package struct ControllerConfiguration: AgentSettings {
     var dataDirectory: String { self.data.path }
     var identityFiles: IdentityFiles { IdentityFiles(directory: "\(self.dataDirectory)/identity") }
 
-    /// The list for an `Enrolment`. The ids are only positions in it.
+    /// The list of controllers for an `Enrolment`. Their ids are only positions in this list.
     var controllers: [ClusterController] {
         zip(1..., self.addresses).map { ClusterController(id: $0, addresses: $1[...]) }
     }

@@ -82,7 +82,7 @@ private struct ControllerProcess: Supervised {
         return cause.message
     }
 
-    /// A fatal error of a controller needs an operator, unless it has a status of its own.
+    /// A fatal error needs an operator, so it results in `EX_CONFIG`, unless the error has its own exit status.
     func exitStatus(after error: EngineError?) -> Int32 {
         if case .fatal(_, let cause)? = error, !(cause is any ExitStatusError) {
             EX_CONFIG

@@ -4,7 +4,7 @@ package import HoldfastClusterIdentity
 import HoldfastLeases
 
 extension ControllerConfiguration {
-    /// Reads the cluster's secret from the data directory. A founding with it does not bring back a token that was revoked so far.
+    /// Reads the cluster's secret from the data directory. The secret leaves out the tokens that have been revoked so far, so a cluster that is founded with it does not accept them.
     package func currentSecret() throws -> ClusterSecret {
         guard !FirstData(directory: self.dataDirectory).isMissing else {
             throw IdentityError(.missing, "\(self.dataDirectory) has no data: run this on a member of the cluster")

@@ -28,7 +28,7 @@ struct EmptyController: Sendable {
     private let state = Locked(Enrolment.Answer.State.empty)
     private let reason = Locked("it is asking the other controllers")
 
-    /// Returns when the data directory has data. Does nothing without a secret in the settings.
+    /// Returns when the data directory has data. Does nothing if the settings name no secret.
     static func enrolIfNeeded(_ settings: ControllerConfiguration, logger: Logger) async throws {
         let data = FirstData(directory: settings.dataDirectory)
         guard data.isMissing || data.isUnfinished else {
@@ -39,7 +39,7 @@ struct EmptyController: Sendable {
         if settings.restoreFrom == nil { try Self.rejectMisspeltRestore() }
         mkdir(data.directory, 0o700)
         guard access(data.directory, W_OK) == 0 else {
-            // systemd tries again after this error, because the volume may only be late.
+            // systemd starts the controller again after this error. The volume may be mounted by then.
             throw IdentityError(
                 .inaccessible,
                 "cannot write to \(data.directory): mount it, and give it to user \(geteuid())"
@@ -80,7 +80,7 @@ struct EmptyController: Sendable {
         for case let address? in [self.settings.peerListen, self.settings.metricsListen] {
             servers.append(try await self.listen(on: address))
         }
-        // The other controllers may be started only after `systemctl start` has returned.
+        // Report readiness now, because the other controllers may be started only after `systemctl start` has returned.
         self.notifier.notify(.ready)
         var known = self.settings.controllers
         while let reason = try await self.attempt(toFill: data, asking: &known) {
@@ -94,11 +94,11 @@ struct EmptyController: Sendable {
         for server in servers { await server.close(grace: .zero) }
     }
 
-    /// Returns nil after a success, and otherwise the reason to wait.
+    /// Makes one attempt to found or join a cluster. Returns nil after a success, and otherwise the reason to wait.
     private func attempt(toFill data: FirstData, asking known: inout [ClusterController]) async throws -> String? {
         let (asked, list) = (known, self.settings.controllers)
         let (answers, problems) = await self.ask(asked)
-        // After the cluster has grown, its leader can be missing from this controller's list.
+        // Also ask the members that the answers name. After the cluster has grown, its leader can be missing from this controller's list.
         var seen: Set<String> = []
         known = (list + answers.filter { $0 == $1.address }.values.flatMap(\.members)).filter {
             seen.insert($0.address).inserted
@@ -178,7 +178,7 @@ struct EmptyController: Sendable {
 
     private func listen(on address: HostAndPort, socket: Int32? = nil) async throws -> HTTPServer {
         let handler = EnrolmentHandler { self.description }
-        // Clients that trust only the operator's certificate must get an answer that sends them to another controller.
+        // Use the operator's certificate too. Clients that trust only that certificate must get the answer that sends them to another controller.
         _ = try? self.identity.certificates.apply(self.settings.tls, now: Date())
         return try await HTTPServer.bind(
             host: address.host,

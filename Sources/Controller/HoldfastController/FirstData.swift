@@ -3,7 +3,7 @@ import Glibc
 import HoldfastClusterIdentity
 import HoldfastResources
 
-/// Fills an empty data directory completely or not at all. It can be a mount point, so it cannot be renamed as a whole.
+/// Fills an empty data directory completely or not at all. The directory can be a mount point, so it cannot be replaced by renaming another directory.
 ///
 /// The methods block the calling thread.
 struct FirstData {

@@ -20,7 +20,7 @@ extension ControllerConfiguration {
         try LogOrigin.adopt(directory.raftLog)
     }
 
-    /// Makes the checks of a start and applies all entries, without changing the directory. Returns a summary.
+    /// Performs the same checks as a starting controller, and applies all log entries, without changing the directory. Returns a summary.
     package func checkData() throws -> String {
         try self.withCopy { copy in
             try LogOrigin.check(DataDirectory(path: self.dataDirectory).raftLog)
@@ -60,7 +60,7 @@ extension ControllerConfiguration {
                 $0.kind == .command && (try? state.apply(entry: $0.payload, answering: false)) != nil
             }
             let models = [remains?.model, cluster?.model].compactMap { $0 }.filter { UUID(uuidString: $0) != nil }
-            // Either record of the model can be damaged, so prefer one that the leases use.
+            // The log and the cluster's description both name the model, and either can be damaged. So prefer a model that has leases.
             guard let model = models.first(where: { !state.list(model: $0, limit: 1).isEmpty }) ?? models.first,
                 snapshot != nil || applied > 0
             else {

@@ -14,7 +14,7 @@ package struct Health: Sendable {
     package var droppedLogLines = 0
     /// The reason for each rejected plugin.
     package var rejectedPlugins: [String] = []
-    /// The essential workers that stay down. `ControllerHealth` decides which of them matter for the controller's role.
+    /// The essential workers that have been down for longer than a restart takes. `ControllerHealth` decides which of them matter for the controller's role.
     package var outages: [WorkerOutage] = []
 
     package init() {}
@@ -40,7 +40,7 @@ package protocol ClusterReports: Sendable {
     var reports: [MemberReport] { get }
     /// This controller's links to all other members, at this moment.
     var linkStatuses: [LinkStatus] { get }
-    /// The missing links to members that are known to run.
+    /// The links that are disconnected although the member at the other end is known to be running.
     var brokenLinks: [LinkStatus] { get }
     /// `nil` if this controller has links to all members that are known to run. Otherwise a text for operators.
     var linkProblem: String? { get }

@@ -14,7 +14,7 @@ package struct LeaseRecord: Sendable, Hashable {
     package var candidates: Int
     /// The first ten candidates. Only a check of at most 64 leases lists them, so that responses stay small.
     package var firstCandidates: [RankedCandidate] = []
-    /// When the tenure began, in milliseconds since 1970. Only small checks report this, and only while the history has it.
+    /// When the tenure began, in milliseconds since 1970. Only a check of a few leases sets this value, and only while the lease's history contains the tenure.
     package var start: UInt64?
 
     package init(key: LeaseKey, grant: Grant?, isPinned: Bool, candidates: Int = 0) {

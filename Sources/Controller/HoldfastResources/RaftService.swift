@@ -25,7 +25,7 @@ package struct RaftStatus: Sendable, Hashable {
     package var cursorBase: UInt64 = 0
     /// The position after the last change that this controller has applied.
     package var cursor: WatchCursor { WatchCursor(index: self.cursorBase + self.appliedIndex + 1, offset: 0) }
-    /// Raft's part of `ControllerHealth`.
+    /// Raft's contribution to `ControllerHealth`.
     package var health = NodeHealth.healthy
     /// See `Node.isCaughtUp`.
     package var isCaughtUp = false

@@ -6,10 +6,9 @@ import HoldfastUtilities
 /// A file next to the log that counts the log's committed transactions. Thread-safe. All functions block the calling thread.
 ///
 /// SQLite treats the first damaged frame of its WAL as the end of that file, and reports no error. A log that has fewer
-/// transactions than this file says has lost data.
+/// transactions than the count in this file has lost data.
 ///
-/// The file has three slots in separate disk blocks, each with a count and a checksum. New counts go to one slot while the second is
-/// being synced. So a power cut cannot damage the third, which was synced before.
+/// The file has three slots in separate disk blocks, each with a count and a checksum. New counts are written to one slot while a second slot is being synced. The third slot was synced earlier and is not being written, so a power cut cannot damage it.
 final class CommitCountFile: Sendable {
     private struct State {
         var slot: Int
@@ -66,8 +65,7 @@ final class CommitCountFile: Sendable {
         [count, crc32(of: [count])].flatMap { withUnsafeBytes(of: $0.bigEndian, Array.init) }
     }
 
-    /// Writes the count of a transaction that is on the disk. The count survives a crash of the process immediately, and a power
-    /// cut after a sync in the background. Throws if this write or an earlier sync has failed.
+    /// Writes the count of a transaction that is on the disk. The count then survives a crash of the process. It survives a power cut only after the next sync, which runs in the background. Throws if this write or an earlier sync has failed.
     ///
     /// - Parameter isUrgent: whether to begin the sync now.
     func record(_ count: UInt64, isUrgent: Bool) throws(LogStoreError) {
@@ -83,7 +81,7 @@ final class CommitCountFile: Sendable {
         self.queue.asyncAfter(deadline: isUrgent ? .now() : .now() + Self.syncDelay) { [weak self] in self?.sync() }
     }
 
-    /// Syncs the latest count now, and waits for that.
+    /// Syncs the latest count now, and waits until the sync has ended.
     func flush() { self.queue.sync(execute: self.sync) }
 
     private func sync() {

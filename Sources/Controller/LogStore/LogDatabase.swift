@@ -145,7 +145,7 @@ struct LogDatabase {
         return snapshot
     }
 
-    /// Reads the entries with these indexes, or all entries. Keeps only the payloads of the last `bytes`; see `DurableState.releasedSizes`.
+    /// Reads the entries with these indexes, or all entries. Keeps only the newest payloads in memory, up to a total size of `bytes`; see `DurableState.releasedSizes`.
     func loadEntries(_ indexes: Range<LogIndex>? = nil, keeping bytes: Int = .max) throws -> (
         first: LogIndex?, entries: [Entry], releasedSizes: [Int]
     ) {
@@ -194,7 +194,7 @@ struct LogDatabase {
         try self.append(start.entries, at: start.firstIndex)
     }
 
-    /// Increases the number of uses, and returns it. Throws if it is less than `expected`. See `LogOrigin.uses`.
+    /// Increases the log's number of uses, and returns the new number. Throws if the stored number is less than `expected`. See `LogOrigin.uses`.
     func countUse(after expected: UInt64) throws -> UInt64 {
         let uses = try self.database.fetchNumber("SELECT count FROM use") ?? 0
         guard uses >= expected, uses < Int64.max else {
@@ -304,7 +304,7 @@ struct LogDatabase {
         return try self.database.fetchNumber("SELECT count FROM commits") ?? 0
     }
 
-    /// Throws if the log has fewer than `expected` transactions, or lacks a part of the last one. See `CommitCountFile`.
+    /// Throws if the log has fewer than `expected` transactions, or lacks a part of the last transaction. See `CommitCountFile`.
     func verify(commits expected: UInt64) throws {
         let count = try self.database.fetchNumber("SELECT count FROM commits") ?? 0
         guard count >= expected else {
@@ -326,7 +326,7 @@ struct LogDatabase {
         try self.database.fetch("SELECT id FROM model") { try $0.text(at: 0) }
     }
 
-    /// Records the model, or throws if another one is recorded. With another model, all leases would seem to be free.
+    /// Records the model, or throws if another model is recorded. With another model, all leases would seem to be free.
     func require(model: String) throws {
         guard let stored = try self.model() else {
             return try self.database.run("INSERT INTO model VALUES (?)", [.text(model)])

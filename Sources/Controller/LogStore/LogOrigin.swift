@@ -21,7 +21,7 @@ package struct LogOrigin: Codable {
     /// The file that stores this origin. The controller replaces that file whenever it opens or closes the log. So this value
     /// no longer matches if someone copies a backup over the existing files.
     private let own: FileIdentity
-    /// How often the log was opened and closed. The log contains this number too. If its number is lower, someone has
+    /// How often the log was opened and closed. The log contains this number too. If the log's number is lower, someone has
     /// overwritten the log with an older copy.
     let uses: UInt64
 
@@ -64,7 +64,7 @@ package struct LogOrigin: Codable {
         )
     }
 
-    /// Accepts the file at `log` as the controller's own.
+    /// Records the file at `log` as the controller's own log, so that `check` no longer treats the file as a copy.
     package static func adopt(_ log: String) throws(LogStoreError) {
         try LogFile.requireReadableAndWritable(log)
         guard let stored = try Self.load(of: log) else { return }

@@ -119,13 +119,13 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
             if let model { try database.require(model: model) }
             uses = try database.countUse(after: expected)
         }
-        // On a full disk, the previous origin stays valid.
+        // If saving fails, for example on a full disk, the previous origin stays valid. So throw only if there is no previous origin.
         do { try LogOrigin.save(of: self.path, uses: uses) } catch { if expected == 0 { throw error } }
     }
 
     /// Closes the file. Later calls throw, except for `close`.
     package func close() throws(LogStoreError) {
-        // After this, a copy that was made while the controller was running is recognized as older.
+        // Count another use, so that a copy that was made while the controller was running is recognized as older.
         if self.isInUse.exchange(false, ordering: .relaxed) { try? self.countUse() }
         self.commits?.flush()
         try self.perform { try $0.database.close() }
@@ -134,7 +134,7 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
     /// Reads the stored state. Throws if it is damaged, for example if a checksum is wrong or an entry is missing.
     package func load() throws(LogStoreError) -> DurableState { try self.load(keeping: .max) }
 
-    /// Does the same as `load()`, but leaves older commands on the disk if the entries have more than `bytes`.
+    /// Does the same as `load()`, but leaves the older commands on the disk if the total size of the entries exceeds `bytes`.
     package func load(keeping bytes: Int) throws(LogStoreError) -> DurableState {
         try self.perform { database throws in try database.load(keeping: bytes) }
     }

@@ -30,8 +30,7 @@ final class Link: Sendable {
         /// The last failure that was logged. If the same failure happens again, it is logged at a lower level.
         var loggedFailure = ""
         var isClosed = false
-        /// How many more quick attempts may find out whether the other controller's process has ended. The first one can
-        /// arrive before the kernel has closed the port of that process.
+        /// How many more quick connection attempts this link may make to find out whether the other controller's process has ended. One attempt is not enough, because it can arrive before the kernel has closed the port of that process.
         var probes = 0
         /// The number of connections that were opened so far.
         var connections: UInt64 = 0
@@ -40,7 +39,7 @@ final class Link: Sendable {
         func needsConnection(after hello: PeerHello, isInitiator: Bool) -> Bool {
             // If the other controller has restarted, the current connection is dead, even if it has not timed out yet.
             if self.channel != nil { return !self.isPreferred || self.peerStarts != hello.starts }
-            // After this controller's hello, the other one may already use the preferred connection.
+            // Once this controller has sent its hello on the preferred connection, the other controller may already be using that connection.
             return isInitiator || !self.awaitsHello
         }
     }
@@ -196,7 +195,7 @@ final class Link: Sendable {
 
     /// Closes the connection and prevents new ones. The future completes when the connection is closed.
     ///
-    /// - Parameter isRemoved: whether to tell the other controller that it is no longer a member.
+    /// - Parameter isRemoved: whether to tell the other controller that the other controller is no longer a member.
     @discardableResult
     func close(isRemoved: Bool = false) -> EventLoopFuture<Void> {
         let channel = self.state.withLock { state in

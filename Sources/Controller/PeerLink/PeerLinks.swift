@@ -31,7 +31,7 @@ package final class PeerLinks: Sendable {
     package static let protocolName = "holdfast-peer"
 
     /// The event loop for Raft and the connections between controllers. With one thread for both, no message has to wake a second
-    /// thread. Apart from their limited TLS handshakes, do not use it for other work, which could delay Raft's messages until the followers elect another leader.
+    /// thread. The only other work on this event loop is a limited number of TLS handshakes for these connections. Do not add more work, because it could delay Raft's messages until the followers elect another leader.
     package static let sharedEventLoop: any EventLoop = sharedGroup.next()
     private static let sharedGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
 
@@ -118,8 +118,7 @@ package final class PeerLinks: Sendable {
     /// certificate. Call this on the channel's event loop.
     package func accept(_ channel: any Channel, from peer: UInt64) -> EventLoopFuture<Void> {
         let link = self.openLinks.withLock { links in
-            // This controller may not have received the entry that adds the other one, which can be the leader by now. The address
-            // is not needed yet, because the other controller connects again if necessary.
+            // This controller may not have received the log entry that adds the other controller, which can be the leader by now. The other controller's address is not needed yet, because that controller connects again if necessary.
             if links?[peer] == nil, peer > self.local, !self.members.current.excludes(peer) {
                 links?[peer] = self.makeLink(ClusterController(id: peer, address: ""))
             }

@@ -6,7 +6,7 @@ import Testing
 @testable import HoldfastLogStore
 
 @Suite struct LostDataTests {
-    /// The files of an open log by their suffix, as a kill would leave them, and the state that the log had acknowledged.
+    /// The files of an open log as they would be after the process was killed, and the state that the log had acknowledged. The keys are the suffixes of the file names.
     private struct Image {
         var files: [String: [UInt8]] = [:]
         let state: DurableState
@@ -28,7 +28,7 @@ import Testing
         }
     }
 
-    /// An image after each of several writes. Earlier writes are in the database, and these are in the WAL.
+    /// One image after each of several writes. These writes are in the WAL, and earlier writes are in the database.
     private var images: [Image] = []
     private var last: Image { self.images[self.images.count - 1] }
 

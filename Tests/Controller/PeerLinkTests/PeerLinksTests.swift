@@ -154,7 +154,7 @@ private struct Inbox: Sendable {
     @Test("two controllers are linked if only one of them can connect to the other", arguments: [0, 1])
     func oneDirection(blocked: Int) async throws {
         let controllers = try await TestControllers(count: 3)
-        // This controller's attempts do not end, as with an outdated IP address.
+        // This controller's attempts to connect never finish, as if it had an outdated IP address.
         let attempt = Self.eventLoop.makePromise(of: (any Channel).self)
         let waiting = PeerLinks(controllers.identities[blocked], eventLoop: Self.eventLoop, logger: .silent) {
             _,

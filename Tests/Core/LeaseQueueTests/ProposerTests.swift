@@ -9,7 +9,7 @@ import Testing
         servers: (1...3).map { Server(id: ServerID($0), address: "host-\($0):1") }
     )
 
-    /// Tells the proposer of controller 1 who leads.
+    /// Reports the current leader to the proposer of controller 1.
     private mutating func setLeader(_ leader: UInt64?, term: Term, globalTime: UInt64 = 0, now: Duration) {
         let status = NodeStatus(
             id: ServerID(1),

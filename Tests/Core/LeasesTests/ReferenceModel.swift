@@ -145,7 +145,7 @@ struct ReferenceModel {
         case .unpin(_, let entity):
             if let entity { self.pins[key]?.remove(entity) } else { self.pins[key] = nil }
             return .pinned(!self.pins[key, default: []].isEmpty)
-        // The simulator checks candidates and sessions.
+        // This model leaves out candidates and sessions, because the simulator checks them.
         case .candidate, .resolve, .changeAccount, .rotateToken, .changeModel: return .invalid("")
         }
     }

@@ -148,7 +148,7 @@ import Testing
         let second = version()
         scene.revoke("c", by: nil)
         let third = version()
-        // A later session with the same name has another version, too.
+        // A later session with the same name also gets a different version.
         scene.apply(.revoke(key("s1", namespace: LeaseNamespace.session), holder: self.holder, force: false))
         _ = version()
         _ = self.claim(&scene, "a")

@@ -176,7 +176,7 @@ import Testing
             bytes += [0, 0, 0, 0, 0]  // No pins, no candidates, and no rejections of any priority.
             bytes.append(varint: UInt64(results.count))
             for result in results { bytes += result }
-            // No history and no accounts, then the cursor base and the salt.
+            // Append an empty history, an empty table of accounts, the cursor base and the salt.
             bytes += LeaseState().encodedSnapshot().dropFirst(15).dropLast(8)
             return Self.withChecksum(bytes)
         }

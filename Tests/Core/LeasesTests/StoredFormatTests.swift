@@ -66,7 +66,7 @@ import Testing
         736572023030010000010161023131ef07000000000000000000adfa80abc52a2369
         """
 
-    /// Leaves an unconfirmed grant and an old token.
+    /// A batch after which the state contains an unconfirmed grant and an account's old token.
     private static let newBatch = LeaseBatch(
         clock: at(1_000),
         operations: zip(

@@ -40,7 +40,7 @@ import Testing
         for (number, sentences) in rows {
             #expect(!sentences.isEmpty, "\(number) quotes no test")
             for sentence in sentences {
-                // Without this variable, a failure would print all test names.
+                // Without this variable, a failed `#expect` would print all test names.
                 let isKnown = known.contains(sentence)
                 #expect(isKnown, "\(number) quotes \"\(sentence)\", but no test has this name")
             }

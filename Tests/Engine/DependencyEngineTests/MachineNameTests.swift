@@ -141,7 +141,7 @@ import Testing
     @Test("a late message from the worker of a removed manifold does not reach the manifold that uses its index")
     func lateMessage() async throws {
         let contexts = Locked<[WorkerContext]>([])
-        // The contexts and the engine refer to each other.
+        // The contexts and the engine refer to each other, so break this reference cycle at the end.
         defer { contexts.withLock { $0 = [] } }
         let journal = Journal()
         try await withManualEngine([self.signalling("old", contexts, journal)]) { engine, _ in

@@ -94,7 +94,7 @@ private struct RandomGraph {
             where !edge.isHandle && graph.journal.count("\(edge.user) receives \(edge.provider)") > 0 {
                 try check(edge.user, endsBefore: edge.provider)
             }
-            // All members of a cycle wait for its outside users.
+            // All members of a cycle must end after the manifolds outside the cycle that use one of the members.
             for edge in graph.edges where !graph.providers(of: edge.provider).contains(edge.user) {
                 for member in graph.providers(of: edge.provider)
                 where graph.providers(of: member).contains(edge.provider) {

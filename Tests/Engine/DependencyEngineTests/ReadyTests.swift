@@ -155,7 +155,7 @@ import Testing
 
     // MARK: The search for an obstacle
 
-    /// Returns the name of the manifold because of which `name` cannot become ready by itself.
+    /// Returns the name of the manifold that prevents `name` from becoming ready by itself.
     private func obstacle(to name: String, in rig: MachineRig) -> String? {
         rig.machine.obstacle(to: rig.id(name)).map { rig.machine.nodes[$0].name }
     }

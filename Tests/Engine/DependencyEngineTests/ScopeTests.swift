@@ -142,7 +142,7 @@ import Testing
                 try await engine.park("north")
                 #expect(try await engine.why("north/b").reason.hasSuffix("waits for a request to end"))
                 #expect(try await engine.why("north/a").reason == "parked on request; waits for north/b to end")
-                // The same request can still get the values that it keeps, but a new one cannot.
+                // The running request can still get the values that it keeps alive, but a new request cannot get them.
                 #expect(try await engine.withValue(of: .a.under("north")) { $0 } == "north")
                 let next = Task.detached { try await engine.withValue(of: .b.under("north")) { $0 } }
                 await #expect(throws: EngineError.self) { try await next.value }

@@ -84,7 +84,7 @@ import Testing
         try await withEngine([scope.stopping(cancelled: .seconds(60))]) { engine in
             await journal.wait(for: "opens")
             try await engine.park("a")
-            // This start runs after the engine has cancelled the other one.
+            // The engine starts `b` only after it has cancelled the start of `a`.
             try await engine.install([.constant(.b, "b")])
             try await engine.ready(.b)
             condition.open()

@@ -45,7 +45,7 @@ import Testing
                 }
             }
         }
-        // The fake must stay in its group.
+        // The fake that replaces `y/a` must remain a member of the original's group.
         let value = try await withEngine(graph.replacing(.a.under("y"), with: "z"), clock: ManualClock()) {
             try await $0.value(of: .c)
         }

@@ -10,7 +10,7 @@ import Testing
 @testable import HoldfastClusterReportsManifold
 
 @Suite struct ClusterReportsTests {
-    /// The view of controller 1 on a cluster that controller 1 leads.
+    /// Controller 1's view of a cluster in which it is the leader.
     private struct Cluster {
         var view = ClusterView(id: 1, now: .seconds(100))
         var reports: [UInt64: ControllerReport] = [:]

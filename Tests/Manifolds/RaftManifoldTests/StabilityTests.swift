@@ -3,7 +3,7 @@ import Testing
 @testable import HoldfastRaftManifold
 
 @Suite struct StabilityTests {
-    /// Returns the first second from 100 on in which a controller stays stable. It starts at second 100.
+    /// Simulates a controller that starts at second 100. Returns the second from which the controller stays stable.
     private func stableFrom(previousStart: Int? = nil, frozen: [Range<Int>] = [], diskStalled: Range<Int> = 0..<0)
         -> Int
     {

@@ -175,7 +175,7 @@ import Testing
                     "exec \(Self.tools)/juju-\($0)/bin/python \(Project.root.path)/Tests/Programs/JujuClient/client.py \($0)"
                 )
             }
-            // The clients create these files, and wait until they are removed.
+            // At each step, the clients create a file, and wait until the test removes it.
             func step(_ name: String, _ change: () async throws -> Void) async throws {
                 try await eventually("the clients reach the step \(name)") {
                     let areRunning = clients.allSatisfy(\.isRunning)

@@ -33,7 +33,7 @@ import Testing
         let short = try await cluster.holdfast("lease", "claim", "db", "--holder", "b", "--for", "1s")
         #expect(short.status == 64)
         #expect(short.errors.contains("2s to 24h"))
-        // Without --holder, each command is another holder.
+        // Without --holder, each command uses a different holder.
         for status: Int32 in [0, 3] { #expect(try await cluster.holdfast("lease", "claim", "other").status == status) }
     }
 

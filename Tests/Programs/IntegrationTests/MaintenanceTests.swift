@@ -91,7 +91,7 @@ extension TestCluster {
     fileprivate func whileHolding(_ body: () async throws -> Void) async throws {
         try await self.leader()
         let client = try LeaseClient(.load(path: self.clientFile))
-        // Most leases are in a session, because debug builds are too slow to extend each of them.
+        // Most leases are in a session, because debug builds are too slow to extend each lease separately.
         let singles = 100
         let (granted, continuation) = AsyncStream.makeStream(of: [HeldLease].self)
         let session = Task {
@@ -515,7 +515,7 @@ extension TestCluster {
         }
         try await cluster.leader()
         var client = try LeaseClient(.load(path: cluster.clientFile))
-        // Each of these leases counts 512 bytes.
+        // Each of these leases counts as 512 bytes of state.
         let claims = (1_000..<3_048).map {
             ClaimRequest(Lease("\($0)" + String(repeating: "x", count: 438)), holder: "a", for: .seconds(3_600))
         }
@@ -527,7 +527,7 @@ extension TestCluster {
             try cluster.start(id)
             try await cluster.waitForVoters([1, 2, 3])
         }
-        // Until a restarted controller has applied its log, it forwards the claim, and the leader refuses it as an overload.
+        // Until a restarted controller has applied its log, it forwards the claim, and the leader rejects the claim with an error about overload.
         try await eventually("the refusal names the limit") {
             let result = try await cluster.holdfast("lease", "claim", "more")
             #expect(result.status == 4, "\(result.output)\(result.errors)")

@@ -30,7 +30,7 @@ import Testing
         var motto = ""
         var captured = ""
 
-        /// The queue that a fresh start gives each worker.
+        /// The queue that each worker would receive after a fresh start.
         var workers: [(path: String, queue: Queue)] {
             self.queues.map { ($0.name, $0) }
                 + self.tenants.flatMap { tenant, queues in queues.map { ("\(tenant)/\($0.name)", $0) } }
@@ -89,7 +89,7 @@ import Testing
             }
         }
 
-        /// Waits until no worker changes without the clock, and describes each of them.
+        /// Waits until no worker can change its state unless the clock advances. Then returns a description of each worker.
         func workers() async throws -> [String: (state: ManifoldState, generation: Int, queue: Queue?)] {
             while true {
                 try Task.checkCancellation()

@@ -55,7 +55,7 @@ final class APIClient: Sendable {
     /// Records that the account's grants have changed.
     func update(_ account: APIAccount) { self.currentAccount.withLock { $0 = account } }
 
-    /// Returns a reply for a wait in these models. It fails as soon as the client loses its access to one of them.
+    /// Wraps the reply of a wait that uses these models. The wait fails as soon as the client loses access to one of the models.
     func requiringAccess(to models: Set<String>, _ reply: RPCReply) -> RPCReply {
         let id = self.waits.withLock { waits in
             waits.lastID += 1
@@ -72,7 +72,7 @@ final class APIClient: Sendable {
         }
     }
 
-    /// Whether the client looks after the whole cluster, and not only after the models of a team.
+    /// Whether the client is an operator of the whole cluster, and not only of a team's models.
     var operatesCluster: Bool { self.role.includes(.operator) && self.account?.models.contains(0) != false }
 
     /// Whether the name of a holder or of a pin's entity belongs to this client.
@@ -100,7 +100,7 @@ final class APIClient: Sendable {
         try self.checkRate(of: operations, raft: raft)
         guard operations.contains(where: { $0.kind == .claim || $0.kind == .pin }) else { return .zero }
         guard let raft else {
-            // Without the replica, the checks below are impossible. The leader also checks the only limit of an administrator.
+            // Without the replica, the checks below are impossible. An administrator can skip them, because the leader also checks the only limit that applies to administrators.
             if self.role == .admin { return .zero }
             throw .tryAgain(Rejection(.tryAgain))
         }
@@ -121,7 +121,7 @@ final class APIClient: Sendable {
         return new
     }
 
-    /// Throws if the account has exceeded the rate that the operator has set. Due operations do not count, so the rate ends no lease.
+    /// Throws if the account has exceeded the rate that the operator has set. Due operations, such as necessary renewals, do not count. So this limit never causes the loss of a lease.
     func checkRate(of operations: [LeaseOperation], raft: (any RaftService)?) throws(RPCFailure) {
         guard let budget = self.quota.operations, let raft else { return }
         let counted = raft.read { state in operations.filter { state.assess($0).rank == .claim } }

@@ -111,7 +111,7 @@ final class AccountDirectory: Sendable {
     /// Counts a log-in with wrong credentials, and returns its error. Correct log-ins do not count against the same limit, because
     /// anyone could then lock out all clients.
     ///
-    /// - Parameter isCaughtUp: see `APIServices.isCaughtUp`. Otherwise, the credentials may be newer than this controller's accounts.
+    /// - Parameter isCaughtUp: see `APIServices.isCaughtUp`. If it is false, the credentials may be newer than this controller's accounts.
     func loginFailed(isCaughtUp: Bool) -> RPCFailure {
         guard self.state.withLock({ $0.failedLogins.take(now: .sinceBoot()) }) else {
             return .tooManyLogins(retryAfter: self.limits.loginIntervalMilliseconds)
@@ -135,7 +135,7 @@ final class AccountDirectory: Sendable {
 
     // MARK: Changes
 
-    /// Uses `table` if it is newer than the current one, and disconnects the clients that could no longer log in.
+    /// Uses `table` if it is newer than the current table, and disconnects the clients that could no longer log in.
     /// Other clients lose only their waits in models that they can no longer use.
     ///
     /// - Parameter initial: the accounts in `cluster.json`, or `nil` if they have not changed.

@@ -7,7 +7,7 @@ import HoldfastUtilities
 
 /// What all accounts use together on this controller. Thread-safe.
 final class SharedQuota: Sendable {
-    /// All accounts together can have this many times the waits of one.
+    /// The limit for the waits of all accounts together, as a multiple of the limit for one account.
     fileprivate static let accountsWithAllWaits = 10
 
     /// The scans of the accounts with the role `user`.
@@ -46,7 +46,7 @@ final class AccountQuota: Sendable {
         self.connections = ConnectionGroup(id: id, memoryBytes: limits.accountMemoryBytes)
         let hasRate = role != .admin && limits.accountBytesPerSecond > 0
         self.operations = hasRate ? ClientBudget(bytesPerSecond: limits.accountBytesPerSecond) : nil
-        // Scans that had to wait continue together, so that they share a read index.
+        // Delayed scans resume together, so that they share a read index.
         let scans = ClientBudget(
             bytesPerSecond: limits.accountScanBytesPerSecond,
             group: role == .user ? shared.scans : nil,

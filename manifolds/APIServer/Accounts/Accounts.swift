@@ -3,7 +3,7 @@ import HoldfastLeases
 import HoldfastResources
 
 struct APIAccount: Sendable, Hashable {
-    /// A tag, such as `user-alice` or `application-mysql`. For an agent outside the first model, a colon and its model follow.
+    /// A tag, such as `user-alice` or `application-mysql`. For an agent outside the first model, the tag is followed by a colon and the agent's model.
     var name: String
     var role: Role
     var tokenHash: String
@@ -53,7 +53,7 @@ struct Accounts: Sendable {
         for name in Self.changedNames(old.models, table.models) { self.readModel(name) }
     }
 
-    /// Returns the removed names first, because a new model can have the UUID of a removed one.
+    /// Returns the names whose values were removed, added or changed. The removed names come first, because a new model can have the UUID of a removed model.
     private static func changedNames<Value: Equatable>(_ old: [String: Value], _ new: [String: Value]) -> [String] {
         old.keys.filter { new[$0] == nil } + new.keys.filter { old[$0] != new[$0] }
     }
@@ -100,7 +100,7 @@ struct Accounts: Sendable {
     /// Finds a model that the account can use, by its name or UUID. Without a name, returns the default model.
     func model(_ name: String?, of account: APIAccount?) -> Model? {
         guard let account, account.role != .admin else { return self.modelsByName[name ?? self.firstModel.name] }
-        // The default never changes, because a client would not notice that it now claims another lease.
+        // The default model never changes, because a client would not notice that its claims now refer to leases of another model.
         guard let name else { return account.models.first.flatMap { self.modelsByNumber[$0] } }
         return self.modelsByName[name].flatMap { account.models.contains($0.number) ? $0 : nil }
     }

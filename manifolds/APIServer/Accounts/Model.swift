@@ -1,6 +1,6 @@
 import HoldfastRPC
 
-/// A set of lease names of its own, to which accounts are granted access.
+/// A separate set of lease names. Accounts are granted access to models.
 struct Model: Sendable, Hashable {
     /// How many models one account can be granted.
     static let grantLimit = 40
@@ -27,7 +27,7 @@ struct ModelAccess: Sendable {
     /// Returns the UUIDs of all models that the client can use.
     var all: @Sendable () -> [String] = { [] }
 
-    /// Returns the UUID for the field `model`. The error is the same for a missing model and for that of another account.
+    /// Returns the UUID for the field `model`. The error is the same for a missing model and for a model that the client cannot access.
     func uuid(in fields: Fields) throws(RPCFailure) -> String {
         guard let name = try fields.text("model", bytes: LeaseCallLimits.nameBytes), name != self.defaultUUID else {
             return self.defaultUUID

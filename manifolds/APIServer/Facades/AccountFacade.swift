@@ -9,7 +9,7 @@ extension Facade {
     /// `Account` version 1, with which administrators manage accounts.
     ///
     /// The client chooses the token. So it can repeat a call, and has the token even if it receives no response. An administrator
-    /// who rotates their own token receives none, because the change closes the connection.
+    /// who rotates their own token receives no response, because the change closes the connection.
     static let account = Facade(
         name: "Account",
         version: 1,
@@ -85,7 +85,7 @@ extension FacadeCall {
     }
 
     /// Sets or removes the account that `change` returns. Calls `change` again if another client has changed the accounts first.
-    /// So an administrator remains even if two of them try to remove each other.
+    /// So one administrator remains even if two administrators try to remove each other.
     ///
     /// - Parameter verb: describes the change in the audit log.
     @discardableResult

@@ -54,7 +54,7 @@ extension Facade.Method {
         .task { call async throws(RPCFailure) in
             let (fields, identity) = (try Fields(call.parameters, knowing: known), call.services.identity)
             if let action {
-                // A controller that is cut off must not accept a revoked token for this.
+                // Update the accounts first, so that a controller that is cut off from the cluster does not accept a revoked token for this change.
                 _ = try await call.currentAccounts()
                 call.services.audit.record(.certificatesRequested, call.client, "requested to \(action)")
             }

@@ -232,7 +232,7 @@ extension JSONWriter {
 }
 
 extension Grant {
-    /// Whether a claim has named another value than the one with which this tenure began.
+    /// Whether the operation is a claim whose value differs from the value with which this tenure began.
     fileprivate func ignoresValue(of operation: LeaseOperation) -> Bool {
         guard operation.kind == .claim, let claimed = operation.holder else { return false }
         return claimed.text != self.holder.text && claimed.parts.value != nil

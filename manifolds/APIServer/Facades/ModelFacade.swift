@@ -99,7 +99,7 @@ extension FacadeCall {
                         "the model \(model.name) has held or pinned leases: end those that 'holdfast lease list --model \(model.name)' shows"
                 )
             }
-            // Such an account would also lose the access to its other models.
+            // Find an account that has this model as its default, and other models too. Removing the model would also end that account's access to its other models.
             let shared = accounts.byName.values.first {
                 $0.models.first == model.number && accounts.models(of: $0).count > 1
             }

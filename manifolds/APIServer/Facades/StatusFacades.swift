@@ -59,7 +59,7 @@ extension Facade {
 extension APIServices {
     fileprivate func clusterStatus(for client: APIClient) -> ClusterStatus {
         let health = self.health
-        // The accounts of Juju's units cannot see the dashboard either.
+        // The accounts of Juju's units get no alarms. They cannot see the dashboard either.
         let clusterReports = client.role.includes(.user) ? self.clusterReports?.current : nil
         let alarms = clusterReports?.alarms(showsErrors: client.operatesCluster) { client.models.find($0) != nil }
         let status = self.raft.current?.status

@@ -78,7 +78,7 @@ final class APISession: RPCHandler {
             let method = try self.registry.method(request, for: client)
             let named = request.modelNames.filter { $0 != client.models.defaultUUID }
             let models = named.filter { client.models.find($0) != nil }
-            // This controller may not have applied a new grant yet.
+            // The client may have received access to a model in a log entry that this controller has not applied yet.
             if models.count < named.count, replicaDelay == nil { throw .needsCurrentReplica }
             let kind = method.kind(of: request)
             var reply = reply
@@ -152,7 +152,7 @@ final class APISession: RPCHandler {
         }
         let format = MetricsFormat(accept: request.headers["accept"].joined(separator: ","))
         Task(executorPreference: ReadExecutor.short) {
-            // Close the connection, because the port for metrics allows only a few.
+            // Close the connection, because the port for metrics allows only a few connections.
             let body = ByteBuffer(bytes: page.bytes(format))
             send(HTTPResponse(.ok, contentType: format.rawValue, body: body, headers: ["connection": "close"]))
         }
@@ -197,7 +197,7 @@ final class APISession: RPCHandler {
             ($0.client, $0.isClosed, $0.limits.failedLoginDelay)
         }
         guard !isClosed else { return completion(.failure(.cancelled)) }
-        // Read this first, so that the accounts are at least as new.
+        // Read `isCaughtUp` before the accounts, so that the accounts are at least as recent as this value.
         let isCaughtUp = (isSecondCheck || client != nil) && self.services.isCaughtUp
         if isSecondCheck { self.services.updateAccounts() }
         let tag = login.tag ?? self.services.accounts.current.tag(ofToken: login.token) ?? ""
@@ -207,7 +207,7 @@ final class APISession: RPCHandler {
         let (accounts, address) = (self.services.accounts, self.connection.address)
         do throws(RPCFailure) {
             if client != nil {
-                // An HTTP client uses this connection for another account. The connection belongs to the first one.
+                // An HTTP client has sent the credentials of another account. Close the connection, because it belongs to the account that logged in first.
                 self.connection.close("")
                 if accounts.current.accounts(token: login.token).isEmpty {
                     throw accounts.loginFailed(isCaughtUp: isCaughtUp)
@@ -229,7 +229,7 @@ final class APISession: RPCHandler {
             if case .failure(let error) = result, isSecondCheck || error.isTemporary { throw error }
             guard case .success(let client?) = result else {
                 if isSecondCheck { throw accounts.loginFailed(isCaughtUp: isCaughtUp) }
-                // This controller may not have applied a new account or model yet. Only a valid token can make it ask the leader.
+                // This controller may not have applied a new account or model yet. It asks the leader for an update only if the token is valid.
                 if case .failure = result {
                     return self.services.updateReplica(on: self.connection.eventLoop) { failure in
                         if let failure {

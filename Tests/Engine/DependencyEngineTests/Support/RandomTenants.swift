@@ -80,7 +80,7 @@ struct RandomTenants {
         while !self.parked.isEmpty { try self.resumeOutermost() }
         var fresh = try MachineRig(self.world.declared)
         for (prefix, block) in self.declarations.sorted(by: { $0.key < $1.key }) {
-            // This brings back single workers that were removed, and lets separate prefixes see the latest enclosing scopes.
+            // Declaring the block again restores single workers that were removed. It also makes separately installed prefixes use the latest enclosing scopes.
             try self.redeclare(block)
             let graph = prefix.isEmpty ? block.content : Graph(prefix: prefix) { block.content }
             _ = fresh.machine.apply(try fresh.machine.plan(installing: graph, owner: .runTime), now: .zero)
@@ -132,7 +132,7 @@ struct RandomTenants {
             readiness: isJob ? .signalled : .started,
             isJob: isJob
         )
-        // The value is that of the first settings, as in a worker that has kept them since its start.
+        // The declared value is always that of the first settings, as if the worker had kept those settings since its start.
         let source = SettingSource { [version] in version.withLock { $0 } }
         if self.world.chance(0.4) { worker.settings = [DeclaredSetting(UInt64(0), source: source)] }
         return worker
@@ -184,7 +184,7 @@ struct RandomTenants {
         let blocks = self.blocks
         let names = Set(blocks.flatMap { $0.workers.map(\.name).map($0.fullName) })
         self.expected = self.expected.filter { names.contains($0.key) }
-        // A park ends with the declaration of its prefix, unless it still holds another one.
+        // A prefix is no longer parked when its declaration is removed, unless another declared block is still under that prefix.
         self.parked.subtract(
             plan.previousPrefixes.filter { prefix in !blocks.contains { $0.fullName("").hasPrefix("\(prefix)/") } }
         )
@@ -215,7 +215,7 @@ struct RandomTenants {
                 self.world.violation("\(node.name) runs under a parked prefix")
             }
             for input in node.inputs {
-                // An input comes from an enclosing scope, and a member from an enclosed one.
+                // An input must come from an enclosing scope, and a member of a group must come from an enclosed scope.
                 let (own, other) = (node.name.dropLast(2), machine.nodes[input.provider].name.dropLast(2))
                 if input.group == nil ? !own.hasPrefix(other) : !other.hasPrefix(own) {
                     self.world.violation("\(node.name) gets a value of \(other)")

@@ -23,11 +23,11 @@ struct RandomWorld {
         var stopRequests = 0
         var isAbandoned = false
         var wasReady = false
-        /// Whether it depends on a lease that is running out.
+        /// Whether this instance depends on a lease that is about to expire.
         var hasLostLease = false
-        /// The settings of its own declaration, and those on which its required inputs were based.
+        /// The versions of the settings in this instance's declaration, and of the settings on which its required inputs were based.
         var versions: Set<UInt64> = []
-        /// From the decision to stop it, the manifolds that have used it all the time without being in a cycle with it.
+        /// The manifolds that have used this instance without interruption since the machine decided to stop it. Manifolds in a cycle with the instance are left out.
         var users: Set<ManifoldID>?
     }
 
