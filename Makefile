@@ -41,7 +41,7 @@ WITH_PYTHON := PYTHONDONTWRITEBYTECODE=1 PATH="$(CURDIR)/.build-tools/python/bin
 
 NEED_SETUP := build run deb image plugin-sdk docs examples screenshots simulate faults fuzz \
 	test test-all build-tests test-logic test-modules test-cluster test-processes test-python test-browser test-consumer test-release test-packages \
-	test-debian test-containers test-upgrade bench bench-juju bench-api bench-peers bench-programs bench-hung-service test-tools test-daemons test-holders test-sanitized test-optimized test-compiler-messages
+	test-debian test-containers test-upgrade bench bench-juju bench-api bench-peers test-tools test-daemons test-holders test-sanitized test-optimized test-compiler-messages
 
 .PHONY: setup clean-run lint format test-engine $(NEED_SETUP)
 
@@ -235,16 +235,6 @@ bench-juju: setup
 bench-peers: setup
 	$(SWIFT_RELEASE) --product holdfast-benchmarks
 	Benchmarks/Scripts/bench-peers $(RUNS)
-
-# Measures the cost of 100 external programs, and the time in which a service moves after a revoke. Compares holdfast-agent with supervisord.
-bench-programs: build
-	Benchmarks/Scripts/bench-programs .build/release
-	Benchmarks/Scripts/bench-agent .build/release
-
-# Measures how long a floating address takes to move away from a hung service, with Holdfast and with keepalived.
-# Needs root, and installs the packages nginx and keepalived.
-bench-hung-service: build
-	Benchmarks/Scripts/bench-hung-service .build/release
 
 # Writes screenshots of the dashboard to run/screenshots and docs/images.
 screenshots: build

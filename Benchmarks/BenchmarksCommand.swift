@@ -69,11 +69,11 @@ struct MeasureCommand: AsyncParsableCommand {
 
 /// The benchmarks, in their default order. Those that take minutes run only if `--only` selects them.
 enum BenchmarkPart: String, Sendable, CaseIterable {
-    case engine, failover, connections, faults, overload, peers
+    case engine, failover, overload, peers
 
     static var names: String { Self.allCases.map(\.rawValue).joined(separator: ", ") }
 
-    var takesMinutes: Bool { [.faults, .overload, .peers].contains(self) }
+    var takesMinutes: Bool { [.overload, .peers].contains(self) }
 
     func measure(runs: Int, _ children: ChildProcesses) async throws -> [Figure] {
         switch self {
@@ -81,8 +81,6 @@ enum BenchmarkPart: String, Sendable, CaseIterable {
             return try await EngineBenchmark(runs: runs).measure()
                 + EngineMemory(runs: runs, children: children).measure()
         case .failover: return try await FailoverBenchmark(runs: 20, children: children).measure()
-        case .faults: return try await SessionFaultBenchmark(children: children).measure()
-        case .connections: return try await ConnectionBenchmark(children: children).measure()
         case .peers: return try await PeerBenchmark(runs: runs, children: children).measure()
         case .overload: return try await OverloadBenchmark(children: children).measure()
         }

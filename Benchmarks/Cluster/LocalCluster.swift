@@ -23,8 +23,6 @@ struct ClusterSettings: Sendable {
     var appendMilliseconds: Int?
     /// The maximum number of operations in one log entry. If it is `nil`, the controllers use their default.
     var batchOperations: Int?
-    /// Whether `LocalCluster.setConnected` can disconnect single controllers. Requires root.
-    var hasNetworks = false
     /// Whether to start each controller with `setsid`, as a service manager does. With `kernel.sched_autogroup_enabled`, Linux then
     /// divides the processors between the programs, and not between all their threads.
     var isDetached = false
@@ -64,8 +62,6 @@ actor LocalCluster {
     private let children: ChildProcesses
     private var running: [Int: ChildProcess] = [:]
     private let commandPrefix: [String]
-    private let networks: ControllerNetworks?
-    private nonisolated let hosts: [String]
     private nonisolated let ports: [Int]
     nonisolated let configuration: ClientConfiguration
 
@@ -75,15 +71,10 @@ actor LocalCluster {
         self.commandPrefix = settings.commandPrefix
         let ports = try LoopbackPorts.free(2 * settings.controllers)
         self.ports = Array(ports.prefix(settings.controllers))
-        let networks = settings.hasNetworks ? ControllerNetworks(children: children, count: settings.controllers) : nil
-        self.networks = networks
-        self.hosts = (1...settings.controllers).map { networks?.address(of: $0) ?? "127.0.0.1" }
-        try await networks?.create()
         self.directory = try await children.makeDirectory()
         var command = [try Self.program("holdfastd"), "bootstrap", "--directory", "\(self.directory)/cluster"]
         for (index, port) in self.ports.enumerated() {
-            let host = self.hosts[index]
-            command += ["--controller", "\(index + 1)=\(host):\(port),\(host):\(ports[settings.controllers + index])"]
+            command += ["--controller", "\(index + 1)=127.0.0.1:\(port),127.0.0.1:\(ports[settings.controllers + index])"]
         }
         let log = "\(self.directory)/bootstrap.log"
         guard await children.status(of: try await children.spawn(command, log: log)) == 0 else {
@@ -132,7 +123,7 @@ actor LocalCluster {
 
     func startController(_ id: Int) async throws {
         self.running[id] = try await self.children.spawn(
-            (self.networks?.prefix(of: id) ?? []) + self.commandPrefix
+            self.commandPrefix
                 + [try Self.program("holdfastd"), "run", "--config", "\(self.directory)/cluster/\(id)/holdfastd.json"],
             log: "\(self.directory)/\(id).log"
         )
@@ -148,14 +139,8 @@ actor LocalCluster {
         if let child = self.running[id] { kill(child.id, signal) }
     }
 
-    /// Connects a controller to all others and to the clients, or disconnects it. See `ClusterSettings.hasNetworks`.
-    func setConnected(_ isConnected: Bool, _ id: Int) async throws {
-        try await self.networks?.setConnected(isConnected, id)
-    }
-
     func stop(keepingLogs: Bool = false) async {
         for id in self.running.keys { await self.stopController(id) }
-        await self.networks?.remove()
         if keepingLogs {
             print("the controllers' logs are in \(self.directory)")
         } else {
@@ -211,7 +196,7 @@ actor LocalCluster {
     nonisolated func metrics(of id: Int) async throws -> ScrapedMetrics {
         let tls = try self.configuration.makeTLSContext()
         let get = HTTPGet(
-            host: self.hosts[id - 1],
+            host: "127.0.0.1",
             port: self.ports[id - 1],
             tls: tls,
             credentials: "\(self.configuration.account):\(self.configuration.token)"
@@ -223,7 +208,7 @@ actor LocalCluster {
     /// Creates a client that uses only the controllers with these ids. Close the client when you no longer need it.
     nonisolated func client(of ids: [Int]) throws -> LeaseClient {
         var configuration = try ClientConfiguration.load(path: self.clientFile)
-        configuration.controllers = ids.map { "\(self.hosts[$0 - 1]):\(self.ports[$0 - 1])" }
+        configuration.controllers = ids.map { "127.0.0.1:\(self.ports[$0 - 1])" }
         return try LeaseClient(configuration)
     }
 
