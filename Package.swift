@@ -435,7 +435,7 @@ let package = Package(
                 "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "HoldfastEngineProcess",
                 lifecycle, logging, metrics, metricsTestKit,
             ],
-            exclude: ["behaviours.md", "CompilerMessages", "DocumentationTests", "EngineProcess"]
+            exclude: ["CompilerMessages", "DocumentationTests", "EngineProcess"]
         ),
         // The code of the guides has its own module, because it uses everyday names.
         tests(

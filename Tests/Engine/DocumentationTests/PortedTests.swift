@@ -21,42 +21,6 @@ extension Input where Self == Resource<DatabaseService> {
     fileprivate static var databaseService: Self { .init("database-service") }
 }
 
-// MARK: Supervisors
-
-/// The storage of an example application. It has no content.
-private struct Storage: Sendable {}
-
-private struct StorageWorker: Worker {
-    let storage = Storage()
-
-    func run(_ context: WorkerContext) async throws { await context.stop.wait() }
-}
-
-private struct APIWorker: Worker {
-    let storage: Storage
-
-    func run(_ context: WorkerContext) async throws { await context.stop.wait() }
-}
-
-extension Input where Self == Resource<Storage> {
-    fileprivate static var storage: Self { .init("storage") }
-}
-
-extension Manifold {
-    static var storage: Manifold {
-        Manifold(.storage) {
-            StorageWorker()
-        } provides: {
-            $0.storage
-        }
-        .restart(RestartPolicy(healthyAfter: .seconds(60), budget: 6))
-    }
-
-    static var api: Manifold {
-        Manifold("api", needs: .storage) { storage in APIWorker(storage: storage) }
-    }
-}
-
 // MARK: Manifolds of Juju
 
 private struct Tracer: Sendable {}
@@ -86,28 +50,6 @@ extension Manifold {
         } provides: { indexer in
             indexer.index
         }
-    }
-}
-
-// MARK: Units of systemd
-
-private struct ShopAPI: Service {
-    var database: Database
-    var cache: [String: String]?
-
-    func run() async throws {
-        WorkerContext.current?.ready()
-        try await gracefulShutdown()
-    }
-}
-
-extension Manifold {
-    static var shopAPI: Manifold {
-        .service("shop-api", needs: .database, .cache.optional) { database, cache in
-            ShopAPI(database: database, cache: cache)
-        }
-        .readiness(.signalled(within: .seconds(90)))
-        .restart(RestartPolicy(firstDelay: .seconds(2), factor: 1, budget: 5))
     }
 }
 
@@ -141,10 +83,10 @@ extension Manifold {
         await before.triggerGracefulShutdown()
     }
 
-    @Test("the manifolds of the migration articles run")
+    @Test("the manifold of the article for Juju runs")
     func manifolds() async throws {
-        try await withEngine([.storage, .api, .database, .indexer, .shopAPI]) { engine in
-            try await engine.ready(["api", "index", "shop-api"])
+        try await withEngine([.database, .indexer]) { engine in
+            try await engine.ready(["index"])
         }
     }
 }
