@@ -66,7 +66,7 @@ run: setup
 
 build: setup
 	$(SWIFT_RELEASE) $(PROGRAMS)
-	$(SWIFT_RELEASE) --product leaseclaimer
+	HOLDFAST_BENCHMARKS=1 $(SWIFT_RELEASE) --product leaseclaimer
 
 deb: setup
 	$(SWIFT_RELEASE) $(PROGRAMS)
@@ -98,7 +98,7 @@ plugin-sdk: build
 simulate: build-tests
 	nice -n 19 $(SWIFT_TEST) --skip-build --filter '$(LONG)'
 	nice -n 19 $(SWIFT_RELEASE) --product holdfast-simulate
-	@nice -n 19 Tests/Tools/simulate $(SEEDS)
+	@nice -n 19 Tests/Simulator/run $(SEEDS)
 
 # Runs the table of holders and faults, and then holders in terminals with random signals. Also tests thousands of standbys, faulty disks
 # and rolling restarts, and checks the history of a loaded cluster's clients.
@@ -195,7 +195,7 @@ test-browser: build-tests
 
 # Builds the benchmarks and all other programs, and tests the load generator.
 test-tools: setup
-	HOLDFAST_TESTS=Load $(SWIFT_TEST)
+	HOLDFAST_TESTS=Load HOLDFAST_BENCHMARKS=1 $(SWIFT_TEST)
 
 test-sanitized: setup
 	Scripts/test-sanitized
@@ -218,13 +218,13 @@ examples: setup
 # The benchmarks also need the other programs, which are dependencies of their target. Some of them open thousands of
 # connections.
 bench: setup
-	$(SWIFT_RELEASE) --product holdfast-benchmarks
+	HOLDFAST_BENCHMARKS=1 $(SWIFT_RELEASE) --product holdfast-benchmarks
 	ulimit -n $$(ulimit -Hn) && .build/release/holdfast-benchmarks measure $(if $(ONLY),--only $(ONLY))
 
 # Runs Juju's published experiments three times, and writes docs/cluster/juju-experiments.md. STEP_SECONDS= sets the time of each step. QUICK=1 runs a
 # short test, and ONLY=library one experiment. Both write run/juju/experiments.md instead.
 bench-juju: setup
-	$(SWIFT_RELEASE) --product holdfast-benchmarks
+	HOLDFAST_BENCHMARKS=1 $(SWIFT_RELEASE) --product holdfast-benchmarks
 	ulimit -n $$(ulimit -Hn) && for run in 1 2 3; do \
 	    .build/release/holdfast-benchmarks juju --output run/juju/$$run.json \
 	        $(if $(STEP_SECONDS),--step-seconds $(STEP_SECONDS)) $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) || exit; \
@@ -233,7 +233,7 @@ bench-juju: setup
 
 # Compares Holdfast with etcd, in RUNS alternations of about two minutes each. ROWS=locks-1,hand-over,contenders,python selects rows.
 bench-peers: setup
-	$(SWIFT_RELEASE) --product holdfast-benchmarks
+	HOLDFAST_BENCHMARKS=1 $(SWIFT_RELEASE) --product holdfast-benchmarks
 	Benchmarks/Scripts/bench-peers $(RUNS)
 
 # Writes screenshots of the dashboard to run/screenshots and docs/images.

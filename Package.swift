@@ -154,7 +154,6 @@ let package = Package(
         .executable(name: "holdfastd", targets: ["holdfastd"]),
         .executable(name: "holdfast", targets: ["holdfast"]),
         .executable(name: "holdfast-agent", targets: ["holdfast-agent"]),
-        .executable(name: "leaseclaimer", targets: ["leaseclaimer"]),
     ],
     traits: [
         .default(enabledTraits: ["Controller"]),
@@ -176,7 +175,6 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
         .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
-        .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
     ],
     targets: [
         // Support: general code that knows nothing about workers or leases
@@ -395,169 +393,6 @@ let package = Package(
         executable("Sources/Programs/holdfast", ["HoldfastCommand"], linking: forQuickStart),
         executable("Sources/Programs/holdfast-agent", ["HoldfastStackAgent"], linking: forQuickStart),
         library("Sources/Programs/ClusterPrograms", ["holdfastd", "holdfast", "holdfast-agent"]),
-
-        // Tools
-        library(
-            "Sources/Tools/Simulator",
-            ["HoldfastConsensus", "HoldfastFlowControl", "HoldfastHolding", "HoldfastLeases", deque, heap]
-        ),
-        library("Sources/Tools/LoadReport", [histogram]),
-        executable(
-            "Sources/Tools/leaseclaimer",
-            [
-                "HoldfastCommandLineSupport", "HoldfastClient", "HoldfastLoadReport", "HoldfastJSON", "HoldfastRPC",
-                "HoldfastHolding", argumentParser, deque, heap,
-                histogram, metrics, nioCore, nioPosix, nioSSL,
-            ]
-        ),
-        executable("Sources/Tools/simulate", ["HoldfastSimulator", argumentParser]),
-
-        // Benchmarks
-        .executableTarget(
-            name: "holdfast-benchmarks",
-            dependencies: [
-                // Programs that the benchmarks start.
-                "holdfastd", "holdfast", "leaseclaimer",
-                "DependencyEngine", "HoldfastClient", "HoldfastLoadReport", "HoldfastMetricsClient", "HoldfastJSON",
-                "HoldfastRPC", "HoldfastUtilities",
-                argumentParser, lifecycle, logging, nioCore, nioPosix, nioSSL,
-            ],
-            path: "Benchmarks",
-            exclude: ["Peers", "Scripts"],
-            swiftSettings: settings
-        ),
-
-        // Tests, with one target for each group
-        tests(
-            "DependencyEngineTests",
-            in: "Engine",
-            [
-                "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "HoldfastEngineProcess",
-                lifecycle, logging, metrics, metricsTestKit,
-            ],
-            exclude: ["CompilerMessages", "DocumentationTests", "EngineProcess"]
-        ),
-        // The code of the guides has its own module, because it uses everyday names.
-        tests(
-            "DocumentationTests",
-            in: "Engine/DocumentationTests",
-            [
-                "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", lifecycle,
-                logging, metrics, metricsTestKit, unixSignals,
-            ]
-        ),
-        tests(
-            "SupervisionTests",
-            in: "Supervision",
-            [
-                "HoldfastAPIMessages", "DependencyEngine", "DependencyEngineTesting", "EngineAgent",
-                "HoldfastProcesses", "ProcessWorkers", "HoldfastPrometheus", logging, nioHTTP1,
-            ],
-            exclude: ["hello", "shop"]
-        ),
-        tests(
-            "CoreTests",
-            in: "Core",
-            [
-                "HoldfastConsensus", "HoldfastFairness", "HoldfastFlowControl", "HoldfastLeases", "HoldfastSimulator",
-                raft,
-            ],
-            exclude: ["FlowControlTests/Scenarios"]
-        ),
-        tests(
-            "ControllerTests",
-            in: "Controller",
-            [
-                "HoldfastClusterIdentity", "HoldfastConsensus", "HoldfastLogStore", "HoldfastPeerLink",
-                "HoldfastPeerTesting", "DependencyEngine", "EnginePlugins", logging, nioCore, nioEmbedded, nioPosix,
-                nioSSL,
-            ],
-            exclude: ["Dashboard", "PeerTesting"]
-        ),
-        tests(
-            "ManifoldTests",
-            in: "Manifolds",
-            [
-                "DependencyEngine", "DependencyEngineTesting", "HoldfastController", "HoldfastMetricsClient",
-                "HoldfastPeerTesting", logging, nioCore, nioHTTP1, nioPosix, nioSSL,
-            ]
-        ),
-        tests(
-            "ClientTests",
-            in: "Client",
-            [
-                "HoldfastClient", "HoldfastHolding", "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", logging,
-                metrics, metricsTestKit, nioCore, nioHTTP1, nioPosix, nioSSL,
-            ]
-        ),
-        tests(
-            "IntegrationTests",
-            in: "Programs/IntegrationTests",
-            [
-                "HoldfastBusyHolder", "holdfast-hello", "HoldfastController", "HoldfastMetricsClient", logging, metrics,
-                nioCore, nioHTTP1, nioPosix, nioSSL,
-            ]
-        ),
-        tests(
-            "ToolTests",
-            in: "Tools",
-            ["HoldfastConsensus", "HoldfastFuzzTargets", "HoldfastLeases", "HoldfastSimulator"],
-            exclude: ["Fuzzing", "simulate"]
-        ),
-        tests(
-            "LoadTests",
-            in: "Load",
-            [
-                "HoldfastCommandLineSupport", "HoldfastClient", "leaseclaimer", "HoldfastLoadReport", "HoldfastJSON",
-                "HoldfastRPC", argumentParser, nioCore, nioHTTP1, nioPosix, nioSSL,
-            ]
-        ),
-        tests(
-            "SupportTests",
-            in: "Support",
-            [
-                "HoldfastJSON", "HoldfastMetricsClient", "HoldfastPrometheus", "HoldfastRPC", "HoldfastRPCServer",
-                "HoldfastSystemd", logging, metrics, nioCore, nioEmbedded, nioHTTP1, nioPosix, nioSSL, nioWebSocket,
-            ],
-            exclude: ["MetricsClient", "SystemdProcess", "TestSupport"]
-        ),
-
-        // Libraries and programs for the tests
-        library("Tests/Support/TestSupport"),
-        library("Tests/Support/MetricsClient", ["HoldfastPrometheus", nioCore, nioHTTP1, nioPosix, nioSSL]),
-        library(
-            "Tests/Controller/PeerTesting",
-            [
-                "HoldfastClusterIdentity", "HoldfastResources", "HoldfastPeerLink", "HoldfastJSON", "HoldfastRPC",
-                "HoldfastRPCServer", logging, nioCore, nioHTTP1, nioPosix,
-            ]
-        ),
-        library(
-            "Tests/Tools/Fuzzing/FuzzTargets",
-            [
-                "HoldfastAPIServerManifold", "HoldfastClusterIdentity", "HoldfastConsensus", "DependencyEngine",
-                "HoldfastFlowControl", "HoldfastResources", "HoldfastLeases", "HoldfastLeaseRoutes", "HoldfastPeerLink",
-                "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", logging, nioCore, nioEmbedded, nioHTTP1, nioPosix,
-            ]
-        ),
-        executable("Tests/Tools/Fuzzing/fuzz", ["HoldfastFuzzTargets"]),
-        executable("Tests/Engine/EngineProcess", ["DependencyEngine", logging]),
-        executable(
-            "Tests/Faults/BusyHolder",
-            ["DependencyEngine", "HoldfastClient", "HoldfastLeadership", "ProcessWorkers", nioCore, nioPosix]
-        ),
-        // The README's agent, with the default settings of a user's package.
-        .executableTarget(
-            name: "holdfast-hello",
-            dependencies: ["EngineAgent"],
-            path: "Tests/Supervision/hello",
-            packageAccess: false
-        ),
-        executable(
-            "Tests/Supervision/shop",
-            ["DependencyEngine", "EngineAgent", "ProcessWorkers", logging, metrics]
-        ),
-        executable("Tests/Support/SystemdProcess", ["HoldfastSystemd", logging, systemd]),
     ],
     swiftLanguageModes: [.v6]
 )
@@ -582,12 +417,190 @@ if Context.environment["HOLDFAST_STATIC"] == "1" {
     ]
 }
 
+// MARK: Tests
+
+let testTargets: [Target] = [
+    // One target for each group
+    tests(
+        "DependencyEngineTests",
+        in: "Engine",
+        [
+            "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", "HoldfastEngineProcess",
+            lifecycle, logging, metrics, metricsTestKit,
+        ],
+        exclude: ["CompilerMessages", "DocumentationTests", "EngineProcess"]
+    ),
+    // The code of the guides has its own module, because it uses everyday names.
+    tests(
+        "DocumentationTests",
+        in: "Engine/DocumentationTests",
+        [
+            "DependencyEngine", "DependencyEngineTesting", "DependencyEngineTools", lifecycle,
+            logging, metrics, metricsTestKit, unixSignals,
+        ]
+    ),
+    tests(
+        "SupervisionTests",
+        in: "Supervision",
+        [
+            "HoldfastAPIMessages", "DependencyEngine", "DependencyEngineTesting", "EngineAgent",
+            "HoldfastProcesses", "ProcessWorkers", "HoldfastPrometheus", logging, nioHTTP1,
+        ],
+        exclude: ["hello", "shop"]
+    ),
+    tests(
+        "CoreTests",
+        in: "Core",
+        [
+            "HoldfastConsensus", "HoldfastFairness", "HoldfastFlowControl", "HoldfastLeases", "HoldfastSimulator",
+            raft,
+        ],
+        exclude: ["FlowControlTests/Scenarios"]
+    ),
+    tests(
+        "ControllerTests",
+        in: "Controller",
+        [
+            "HoldfastClusterIdentity", "HoldfastConsensus", "HoldfastLogStore", "HoldfastPeerLink",
+            "HoldfastPeerTesting", "DependencyEngine", "EnginePlugins", logging, nioCore, nioEmbedded, nioPosix,
+            nioSSL,
+        ],
+        exclude: ["Dashboard", "PeerTesting"]
+    ),
+    tests(
+        "ManifoldTests",
+        in: "Manifolds",
+        [
+            "DependencyEngine", "DependencyEngineTesting", "HoldfastController", "HoldfastMetricsClient",
+            "HoldfastPeerTesting", logging, nioCore, nioHTTP1, nioPosix, nioSSL,
+        ]
+    ),
+    tests(
+        "ClientTests",
+        in: "Client",
+        [
+            "HoldfastClient", "HoldfastHolding", "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", logging,
+            metrics, metricsTestKit, nioCore, nioHTTP1, nioPosix, nioSSL,
+        ]
+    ),
+    tests(
+        "IntegrationTests",
+        in: "Programs/IntegrationTests",
+        [
+            "HoldfastBusyHolder", "holdfast-hello", "HoldfastController", "HoldfastMetricsClient", logging, metrics,
+            nioCore, nioHTTP1, nioPosix, nioSSL,
+        ]
+    ),
+    tests(
+        "ToolTests",
+        in: "Tools",
+        ["HoldfastConsensus", "HoldfastFuzzTargets", "HoldfastLeases", "HoldfastSimulator"],
+        exclude: ["Fuzzing"]
+    ),
+    tests(
+        "SupportTests",
+        in: "Support",
+        [
+            "HoldfastJSON", "HoldfastMetricsClient", "HoldfastPrometheus", "HoldfastRPC", "HoldfastRPCServer",
+            "HoldfastSystemd", logging, metrics, nioCore, nioEmbedded, nioHTTP1, nioPosix, nioSSL, nioWebSocket,
+        ],
+        exclude: ["MetricsClient", "SystemdProcess", "TestSupport"]
+    ),
+
+    // Libraries and programs for the tests
+    library("Tests/Support/TestSupport"),
+    library("Tests/Support/MetricsClient", ["HoldfastPrometheus", nioCore, nioHTTP1, nioPosix, nioSSL]),
+    library(
+        "Tests/Controller/PeerTesting",
+        [
+            "HoldfastClusterIdentity", "HoldfastResources", "HoldfastPeerLink", "HoldfastJSON", "HoldfastRPC",
+            "HoldfastRPCServer", logging, nioCore, nioHTTP1, nioPosix,
+        ]
+    ),
+    library(
+        "Tests/Tools/Fuzzing/FuzzTargets",
+        [
+            "HoldfastAPIServerManifold", "HoldfastClusterIdentity", "HoldfastConsensus", "DependencyEngine",
+            "HoldfastFlowControl", "HoldfastResources", "HoldfastLeases", "HoldfastLeaseRoutes", "HoldfastPeerLink",
+            "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", logging, nioCore, nioEmbedded, nioHTTP1, nioPosix,
+        ]
+    ),
+    executable("Tests/Tools/Fuzzing/fuzz", ["HoldfastFuzzTargets"]),
+    executable("Tests/Engine/EngineProcess", ["DependencyEngine", logging]),
+    executable(
+        "Tests/Faults/BusyHolder",
+        ["DependencyEngine", "HoldfastClient", "HoldfastLeadership", "ProcessWorkers", nioCore, nioPosix]
+    ),
+    // The README's agent, with the default settings of a user's package.
+    .executableTarget(
+        name: "holdfast-hello",
+        dependencies: ["EngineAgent"],
+        path: "Tests/Supervision/hello",
+        packageAccess: false
+    ),
+    executable(
+        "Tests/Supervision/shop",
+        ["DependencyEngine", "EngineAgent", "ProcessWorkers", logging, metrics]
+    ),
+    executable("Tests/Support/SystemdProcess", ["HoldfastSystemd", logging, systemd]),
+    library(
+        "Tests/Simulator/Simulator",
+        ["HoldfastConsensus", "HoldfastFlowControl", "HoldfastHolding", "HoldfastLeases", deque, heap]
+    ),
+    executable("Tests/Simulator/simulate", ["HoldfastSimulator", argumentParser]),
+]
+
+// `swift build` compiles every library and program of a package, including those that only tests need. So the package has its tests
+// only for contributors, or if `HOLDFAST_TESTS` is set.
+let testFolders = Context.environment["HOLDFAST_TESTS"]?.split(separator: " ")
+let hasBenchmarks = Context.environment["HOLDFAST_BENCHMARKS"] == "1"
+if isStrict || testFolders != nil || hasBenchmarks { package.targets += testTargets }
+
+// MARK: Benchmarks
+
+// `make build` and `make bench` add the benchmarks and the load generator.
+if hasBenchmarks {
+    package.dependencies.append(.package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"))
+    package.targets += [
+        library("Benchmarks/LoadReport", [histogram]),
+        executable(
+            "Benchmarks/leaseclaimer",
+            [
+                "HoldfastCommandLineSupport", "HoldfastClient", "HoldfastLoadReport", "HoldfastJSON", "HoldfastRPC",
+                "HoldfastHolding", argumentParser, deque, heap,
+                histogram, metrics, nioCore, nioPosix, nioSSL,
+            ]
+        ),
+        .executableTarget(
+            name: "holdfast-benchmarks",
+            dependencies: [
+                // Programs that the benchmarks start.
+                "holdfastd", "holdfast", "leaseclaimer",
+                "DependencyEngine", "HoldfastClient", "HoldfastLoadReport", "HoldfastMetricsClient", "HoldfastJSON",
+                "HoldfastRPC", "HoldfastUtilities",
+                argumentParser, lifecycle, logging, nioCore, nioPosix, nioSSL,
+            ],
+            path: "Benchmarks",
+            exclude: ["leaseclaimer", "LoadReport", "Peers", "Scripts"],
+            swiftSettings: settings
+        ),
+        tests(
+            "LoadTests",
+            in: "Load",
+            [
+                "HoldfastCommandLineSupport", "HoldfastClient", "leaseclaimer", "HoldfastLoadReport", "HoldfastJSON",
+                "HoldfastRPC", argumentParser, nioCore, nioHTTP1, nioPosix, nioSSL,
+            ]
+        ),
+    ]
+}
+
 // MARK: Selected tests
 
-// SwiftPM links all tests into one program. If `HOLDFAST_TESTS` lists folders of `Tests`, the program contains only these.
-if let folders = Context.environment["HOLDFAST_TESTS"]?.split(separator: " ") {
+// SwiftPM links all tests into one program. `HOLDFAST_TESTS` lists the folders of `Tests` that this program contains.
+if let testFolders {
     package.targets.removeAll { target in
-        target.isTest && !folders.contains { target.path?.split(separator: "/")[1] == $0 }
+        target.isTest && !testFolders.contains { target.path?.split(separator: "/")[1] == $0 }
     }
 }
 
