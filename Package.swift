@@ -203,7 +203,6 @@ let package = Package(
         .systemLibrary(name: "HoldfastCYAML", path: "Sources/Support/C/CYAML"),
         .target(name: "HoldfastCCrash", path: "Sources/Support/C/CCrash"),
         .target(name: "HoldfastCFileIdentity", path: "Sources/Support/C/CFileIdentity"),
-        .target(name: "HoldfastCProcess", path: "Sources/Support/C/CProcess"),
         .target(
             name: "HoldfastUtilities",
             dependencies: [heap],
@@ -215,7 +214,6 @@ let package = Package(
         library("Sources/Support/CommandLineSupport", [argumentParser]),
         library("Sources/Support/JSON", [nioCore]),
         library("Sources/Support/Listening", [logging, nioCore, nioPosix]),
-        library("Sources/Support/Processes", ["HoldfastCProcess"]),
         library("Sources/Support/Timing"),
         library("Sources/Support/Prometheus", [metrics]),
         library("Sources/Support/RPC", ["HoldfastJSON", nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]),
@@ -239,7 +237,9 @@ let package = Package(
 
         // Supervision: the process around an engine
         .target(name: "HoldfastCAgent", path: "Sources/Supervision/CAgent"),
+        .target(name: "HoldfastCProcess", path: "Sources/Supervision/CProcess"),
         .target(name: "HoldfastCWorkerGuard", path: "Sources/Supervision/CWorkerGuard"),
+        library("Sources/Supervision/Processes", ["HoldfastCProcess"]),
         library(
             "Sources/Supervision/ProcessWorkers",
             [
