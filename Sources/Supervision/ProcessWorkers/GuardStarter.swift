@@ -1,4 +1,3 @@
-import Dispatch
 import FoundationEssentials
 import Glibc
 import HoldfastCProcess
@@ -143,71 +142,5 @@ struct GuardStarter {
     private mutating func killOrphans() {
         guard !ProcessTree.kill(except: Set(self.guards.keys)) else { return }
         for socket in exchange(&self.socketsOfKilledGuards, with: []) { close(socket) }
-    }
-}
-
-/// The agent's connection to its `GuardStarter`.
-struct StarterConnection {
-    /// What programs inherit from the agent. If the agent changes this, it needs a new starter.
-    private struct Inherited: Equatable {
-        var environment = ProcessInfo.processInfo.environment
-        var directory = FileManager.default.currentDirectoryPath
-        var ids = [getuid(), geteuid(), getgid(), getegid()]
-    }
-
-    /// Sending can block, so it happens on this queue.
-    private static let queue = DispatchQueue(label: "starting guards")
-    private static let shared: Locked<StarterConnection> = {
-        atexit { StarterConnection.shared.withLock { $0.end() } }
-        return Locked(StarterConnection())
-    }()
-
-    private var current: (socket: Int32, inherited: Inherited)?
-    /// The starters that have not been reaped.
-    private var processes: [pid_t] = []
-
-    /// Asks the starter to fork a guard, which receives copies of the descriptors.
-    static func start(_ launch: Launch, socket: Int32, output: Int32, errors: Int32) async throws {
-        let request = Array(try JSONEncoder().encode(launch))
-        guard request.count <= GuardStarter.largestRequest else {
-            throw ProgramError(
-                description:
-                    "the arguments and variables of \(launch.executable) are too long: pass them in a file"
-            )
-        }
-        try await withCheckedThrowingContinuation { continuation in
-            self.queue.async {
-                continuation.resume(
-                    with: Result { try self.shared.withLock { try $0.send(request, socket, output, errors) } }
-                )
-            }
-        }
-    }
-
-    /// Gives the starter a moment to end before the agent does. Otherwise systemd would kill it, and log that.
-    private mutating func end() {
-        if let current = self.current.take() { close(current.socket) }
-        for _ in 0..<100 where !self.processes.isEmpty {
-            usleep(1_000)
-            self.processes.removeAll { waitpid($0, nil, WNOHANG) != 0 }
-        }
-    }
-
-    private mutating func send(_ request: [UInt8], _ socket: Int32, _ output: Int32, _ errors: Int32) throws {
-        func send(to starter: Int32) -> Bool {
-            holdfast_send_message(starter, request, request.count, socket, output, errors) > 0
-        }
-        var failure: ProgramError { ProgramError("cannot start the process \(HOLDFAST_GUARD_STARTER)", errno) }
-        self.processes.removeAll { waitpid($0, nil, WNOHANG) != 0 }
-        let inherited = Inherited()
-        if let current = self.current, current.inherited == inherited, send(to: current.socket) { return }
-
-        if let old = self.current.take() { close(old.socket) }
-        guard let (own, other) = socketPair(keepsMessagesApart: true) else { throw failure }
-        defer { close(other) }
-        self.current = (own, inherited)
-        guard let process = startOwnProgram(as: HOLDFAST_GUARD_STARTER, passing: other) else { throw failure }
-        self.processes.append(process)
-        guard send(to: own) else { throw failure }
     }
 }

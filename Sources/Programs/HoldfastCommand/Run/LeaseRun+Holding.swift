@@ -1,0 +1,175 @@
+import Glibc
+import HoldfastClient
+import HoldfastCommandLineSupport
+import HoldfastProcesses
+import HoldfastUtilities
+
+// How `lease run` holds its leases while the command runs.
+extension LeaseRun {
+    /// Claims the leases, and runs the command while they are held. Throws an error only if the command was not started.
+    func run(
+        _ client: LeaseClient,
+        _ commandGuard: GuardConnection,
+        _ unit: UnitReporter?,
+        _ stage: Locked<Stage>
+    ) async throws -> Termination {
+        let contender = Contender(self.terms, value: self.claim.value)
+        let deadline = self.noWait ? .now : self.timeout.map { ContinuousClock.now + $0.duration }
+        let claims = RunClaims(
+            client: client,
+            contender: contender,
+            deadline: deadline,
+            isQuiet: self.quiet,
+            unit: unit,
+            hostProblem: { self.hostProblem?.reason },
+            statusFile: self.statusFile
+        )
+        let leases = try self.names.flatMap { try self.scope.lease($0).slots(self.slots) }
+        let record = try await claims.failureRecord(of: leases[0])
+        let held = try await claims.hold(leases, areSlots: self.slots > 1, after: record?.penalty)
+        let slot = 1 + (leases.firstIndex(of: held[0].lease) ?? 0)
+        var status = RunStatus(state: .held, leases: held.map { RunStatus.Grant($0, slot: slot) })
+        self.report(status)
+
+        let job = CommandGuard.Job(
+            launch: .init(
+                arguments: self.command,
+                environment: Self.environment(held, slot: slot),
+                service: self.service,
+                deadlines: Self.deadlines(of: held),
+                usesNotifications: unit != nil,
+                isolation: nil
+            ),
+            leases: status.leases,
+            duration: contender.duration,
+            statusFile: self.statusFile
+        )
+        let terminal = TerminalState()
+        let hasStarted = stage.withLock { stage in
+            guard case .waiting = stage else { return false }
+            stage = .running(isStopping: false)
+            commandGuard.start(job)
+            return true
+        }
+        guard hasStarted else {
+            await held.release()
+            throw CancellationError()
+        }
+        record?.serviceStarted(timeToFail: self.timeToFail)
+        let warning = Task { [status] in try await self.reportSurvivors(of: held, status) }
+        let probing = Task {
+            try await self.stopIfUnhealthy(Self.environment(held, slot: slot), commandGuard, unit, stage)
+        }
+        let outcome = await Self.sendDeadlines(of: held, to: commandGuard, unit)
+        if outcome == nil { self.service.floatingAddress?.remove() }
+        probing.cancel()
+        let lastStage = stage.withLock { exchange(&$0, with: .waiting) }
+        warning.cancel()
+        _ = await warning.result
+
+        (status.state, status.commandStatus) = (.released, outcome?.termination?.exitStatus)
+        var termination = outcome?.termination ?? .exited(ExitStatus.failure)
+        let kill = outcome?.killCause.map { "the command \(self.service.explain($0, spell: Self.option))" }
+        if outcome?.isLate == true {
+            let lost = held.min { $0.commandDeadlines.stop < $1.commandDeadlines.stop } ?? held[0]
+            (status.state, termination) = (.lost, .exited(ExitStatus.lost))
+            status.reason = "\(lost.lossDescription); \(kill ?? "the command has ended")"
+        } else if let problem = try? await probing.value {
+            (status.state, termination) = (.unhealthy, .exited(ExitStatus.unhealthy))
+            status.reason = "the command was stopped, because \(problem)"
+        } else if outcome?.termination == nil || outcome?.error != nil {
+            (status.state, termination) = (.failed, .exited(ExitStatus.failure))
+            status.reason = outcome?.error ?? "the process \(CommandGuard.name) was killed; the command was ended"
+        }
+        if status.state != .lost, let kill { status.reason = (status.reason.map { "\($0); " } ?? "") + kill }
+        terminal?.restore(includingModes: status.state != .released)
+        self.report(status)
+        if status.state == .lost, case .running(isStopping: false) = lastStage {
+            await held.releaseAfterLoss(within: contender.longestRelease)
+        } else {
+            await held.release()
+        }
+        await record?.serviceEnded(hasFailed: self.hasFailed(status, lastStage))
+        return termination
+    }
+
+    /// Whether the command has ended because of a problem on this host. A requested stop and a lost lease do not count.
+    private func hasFailed(_ status: RunStatus, _ lastStage: Stage) -> Bool {
+        guard status.state == .released else { return status.state != .lost }
+        // systemd's watchdog stops a hung service with SIGABRT.
+        if case .running(isStopping: true) = lastStage { return status.commandStatus == 128 + SIGABRT }
+        return status.commandStatus != 0 || self.isService
+    }
+
+    /// Stops the command if it fails its probe, and returns the reason. Returns nil without a probe, or if the user has stopped it first.
+    private func stopIfUnhealthy(
+        _ environment: [String: String],
+        _ commandGuard: GuardConnection,
+        _ unit: UnitReporter?,
+        _ stage: Locked<Stage>
+    ) async throws -> String? {
+        guard var probe = self.commandProbe else { return nil }
+        probe.environment = environment
+        let problem = try await probe.watch { unit?.probeSucceeded() }
+        defer { commandGuard.send(.received(SIGTERM, isForGroup: false)) }
+        guard case .running(isStopping: false) = stage.withLock({ $0 }) else { return nil }
+        Notices.print("stopping the command because of its probe")
+        unit?.handle(.late)
+        return problem
+    }
+
+    /// Warns if the command still runs a second after the loss of a lease, because a process cannot be killed.
+    private func reportSurvivors(of held: [HeldLease], _ status: RunStatus) async throws {
+        var lost: HeldLease?
+        while lost?.isSafe != false {
+            lost = held.first { !$0.isSafe }
+            try await Task.sleep(for: .seconds(1), clock: .continuous)
+        }
+        let reason = "the lease \(lost?.lease ?? "") was lost, but a process of the command is still running"
+        self.report(RunStatus(state: .lost, leases: status.leases, reason: reason))
+    }
+
+    /// Sends new deadlines after each change of a lease, until the command has ended. Returns its outcome.
+    private static func sendDeadlines(of held: [HeldLease], to commandGuard: GuardConnection, _ unit: UnitReporter?)
+        async -> ProgramOutcome?
+    {
+        await withDiscardingTaskGroup { group in
+            group.addTask {
+                await ProgramDeadlines.follow(held.map { $0.changes() }) {
+                    if let deadlines = Self.deadlines(of: held) { commandGuard.send(.event(.deadlines(deadlines))) }
+                }
+            }
+            for lease in held { group.addTask { await Self.reportRequest(for: lease) } }
+            defer { group.cancelAll() }
+            return await commandGuard.outcome { unit?.handle($0) }
+        }
+    }
+
+    /// Waits until an operator or another candidate requests the lease, and tells the user.
+    private static func reportRequest(for lease: HeldLease) async {
+        for await _ in lease.changes() where lease.isRevoked {
+            let remaining = seconds(lease.safeUntil.timeLeft)
+            return Notices.print(
+                "the lease \(lease.lease) ends: \(lease.expiryReason); the command has at most \(remaining) to stop"
+            )
+        }
+    }
+
+    private static func deadlines(of held: [HeldLease]) -> ProgramDeadlines? {
+        ProgramDeadlines(earliestOf: held.map(\.commandDeadlines))
+    }
+
+    private static func environment(_ held: [HeldLease], slot: Int) -> [String: String] {
+        let tokens = held.map { "\($0.token)" }.joined(separator: " ")
+        var environment = held[0].programEnvironment
+        environment["HOLDFAST_TOKENS"] = tokens
+        environment["HOLDFAST_SLOT"] = "\(slot)"
+        environment[outerTokensVariable] =
+            getenv(outerTokensVariable).map { "\(String(cString: $0)) \(tokens)" } ?? tokens
+        return environment
+    }
+}
+
+extension HeldLease {
+    fileprivate var commandDeadlines: ProgramDeadlines { self.programDeadlines(stopsOnRequest: true) }
+}

@@ -1,0 +1,138 @@
+import Dispatch
+import Glibc
+import HoldfastCProcess
+import HoldfastClient
+import HoldfastCommandLineSupport
+import HoldfastProcesses
+import HoldfastSystemd
+import HoldfastUtilities
+
+// How the process of `lease run` reacts to signals, and how it ends.
+extension LeaseRun {
+    /// Determines what a signal does.
+    enum Stage {
+        /// The run waits for a claim or a revoke. A signal ends the run.
+        case waiting
+        case interrupted(by: Int32)
+        /// Signals are passed to the command. `isStopping` is true if one of them has asked the run to end.
+        case running(isStopping: Bool)
+    }
+
+    func execute() async throws -> Int32 {
+        try RunStatus(state: .waiting, reason: "the cluster has not answered yet").write(to: self.statusFile)
+        let termination = await self.outcome()
+        Notices.flush()
+        // End this process with the signal that has ended the command. Otherwise, a shell would continue its loop after Ctrl-C, and systemd would not report a clean stop.
+        if case .signalled(let number) = termination, [SIGINT, SIGTERM, SIGHUP].contains(number) {
+            // Process 1 cannot end by its own signal, and systemd would count the status 143 as a failure.
+            if getpid() == 1, UnitReporter.isMainProcess == true { return ExitStatus.success }
+            signal(number, SIG_DFL)
+            // Signal this thread. Another thread could handle the signal too late, after the process has begun to exit.
+            var none = sigset_t()
+            sigemptyset(&none)
+            pthread_sigmask(SIG_SETMASK, &none, nil)
+            raise(number)
+        }
+        return termination.exitStatus
+    }
+
+    /// Writes the status file, and prints the reason if there is one.
+    func report(_ status: RunStatus) {
+        if let reason = status.reason, !(self.quiet && status.state == .busy) { Notices.print(reason) }
+        do { try status.write(to: self.statusFile) } catch { Notices.print("\(error)") }
+    }
+
+    /// Why this host could not run the command now, and the exit status for that problem. A host with a problem must not take the lease from another host.
+    var hostProblem: (reason: String, status: Int32)? {
+        if let name = String(validating: self.command[0], as: UTF8.self),
+            case let paths = possiblePaths(ofProgram: name),
+            !paths.contains(where: isExecutableFile)
+        {
+            // Use the same exit statuses as a shell.
+            return paths.contains { access($0, F_OK) == 0 }
+                ? ("cannot execute \(name): check its permissions", 126) : ("command not found: \(name)", 127)
+        }
+        return self.service.floatingAddress?.problem.map { ($0, ExitStatus.failure) }
+    }
+
+    /// Claims the leases and runs the command. Returns how this process must end.
+    private func outcome() async -> Termination {
+        if let (reason, status) = self.hostProblem {
+            self.report(RunStatus(state: .failed, reason: reason))
+            return .exited(status)
+        }
+        let stage = Locked(Stage.waiting)
+        do {
+            let commandGuard = try GuardConnection()
+            let signals = try self.signals()
+            let unit = UnitReporter(startTime: self.startTimeout?.duration, isProbed: self.probe != nil)
+            Task { try? await unit?.run() }
+            let run = Task { try await withClient { try await self.run($0, commandGuard, unit, stage) } }
+            Task {
+                for await (number, isForGroup) in signals {
+                    let current = stage.withLock { stage in
+                        let endsWait = self.endsWait(number, isForGroup: isForGroup)
+                        if case .running(let isStopping) = stage {
+                            commandGuard.send(.received(number, isForGroup: isForGroup))
+                            stage = .running(isStopping: isStopping || endsWait && number != SIGHUP)
+                        }
+                        if case .waiting = stage, endsWait { stage = .interrupted(by: number) }
+                        return stage
+                    }
+                    if case .interrupted = current { run.cancel() }
+                    // A standby has nothing to reload, but a unit with `Type=notify-reload` waits for an answer.
+                    if case .waiting = current { await ServiceNotifier().reloading {} }
+                }
+            }
+            let result = await run.result
+            await commandGuard.end()
+            let termination = try result.get()
+            if case .interrupted(let number) = stage.withLock({ $0 }) { return .signalled(number) }
+            return termination
+        } catch {
+            if case .interrupted(let number) = stage.withLock({ $0 }) {
+                self.report(RunStatus(state: .interrupted))
+                return .signalled(number)
+            }
+            let status = ExitStatus.after(error)
+            self.report(RunStatus(state: status == ExitStatus.held ? .busy : .failed, reason: "\(error)"))
+            return .exited(status)
+        }
+    }
+
+    /// Whether a signal ends a run whose command has not started.
+    private func endsWait(_ number: Int32, isForGroup: Bool) -> Bool {
+        if [SIGINT, SIGQUIT, SIGTERM, SIGABRT].contains(number) || number == self.stopSignalNumber && !isForGroup {
+            return true
+        }
+        // In a unit, SIGHUP asks for a reload.
+        return number == SIGHUP && UnitReporter.isMainProcess != true
+    }
+
+    /// Handles the signals that are meant for the command, and returns them. See `GuardRequest.received`.
+    private func signals() throws -> AsyncStream<(number: Int32, isForGroup: Bool)> {
+        var ends: [Int32] = [0, 0]
+        guard pipe(&ends) == 0 else { throw CommandError("cannot create a pipe", errno: errno) }
+        signal(SIGPIPE, SIG_IGN)
+        var numbers = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGABRT]
+        // Also handle the command's stop signal, unless that signal has its own meaning for this process.
+        if ![SIGCHLD, SIGCONT, SIGTSTP, SIGTTIN, SIGTTOU, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGTRAP].contains(
+            self.stopSignalNumber
+        ) {
+            numbers.append(self.stopSignalNumber)
+        }
+        for number in numbers { holdfast_report_signal(number, ends[1]) }
+        return AsyncStream { [ends] signals in
+            DispatchQueue(label: "signals").async {
+                while let bytes = readBytes(from: ends[0]) {
+                    for byte in bytes.map(Int32.init) {
+                        let number = byte & ~HOLDFAST_FROM_KERNEL
+                        // When a terminal is closed, the kernel sends SIGHUP only to the leader of the session.
+                        let isForLeader = number == SIGHUP && getsid(0) == getpid()
+                        signals.yield((number, byte != number && !isForLeader))
+                    }
+                }
+            }
+        }
+    }
+}
