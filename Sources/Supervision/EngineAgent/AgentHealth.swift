@@ -25,7 +25,7 @@ extension Engine {
     /// Determines the health of the agent from a report.
     ///
     /// - Parameter essential: the agent's own essential workers; see `Agent.essentialWorkers`.
-    package func health(_ report: EngineReport, essential: [String]?, plugins: AgentPlugins? = nil) -> AgentHealth {
+    package func health(_ report: EngineReport, essential: [String]?, plugins: ExternalWorkers? = nil) -> AgentHealth {
         let runsStack = plugins?.stack != nil
         guard report.state == .running else {
             let stackState = report.state == .idle ? "starting" : "stopping"

@@ -38,7 +38,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
             )
         }
         control.plugins = pluginDirectory.map {
-            AgentPlugins(
+            ExternalWorkers(
                 directory: $0,
                 stack: stack,
                 protectsDeclarations: protectsDeclarations,
@@ -57,7 +57,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
     }
 
     /// Reads the plugin directory, and decodes the settings of all plugins.
-    private func readPlugins(addingTo settings: inout LoadedSettings<Settings>) throws -> AgentPlugins.Contents? {
+    private func readPlugins(addingTo settings: inout LoadedSettings<Settings>) throws -> ExternalWorkers.Contents? {
         for plugin in self.linkedPlugins { try settings.addPlugin(plugin.name, plugin.type) }
         if let plugins = self.control.plugins { return try plugins.read(addingTo: &settings) }
         guard let name = settings.unknownPlugins.first else { return nil }
@@ -67,7 +67,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
     }
 
     /// Makes the workers of the agent and of all its plugins match these settings, in one step. Changes nothing if it throws.
-    private func install(_ settings: LoadedSettings<Settings>, _ contents: AgentPlugins.Contents?) async throws
+    private func install(_ settings: LoadedSettings<Settings>, _ contents: ExternalWorkers.Contents?) async throws
         -> GraphChanges
     {
         let (engine, loaded) = (self.control.engine, self.loaded)

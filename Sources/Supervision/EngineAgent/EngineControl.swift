@@ -22,7 +22,7 @@ package struct EngineControl: Sendable {
     /// Stores parks and crashes, if the agent has a directory for its state.
     package var faults: FaultHistory?
     /// The plugins, if the agent has a directory for them.
-    package var plugins: AgentPlugins?
+    package var plugins: ExternalWorkers?
     /// The workers that only observe others. Their many inputs would clutter the graph, so the graph shows these workers only if they fail, or on request.
     package var observers: Set<String> = []
     /// Whether a bounce of a parked worker starts that worker. If false, as in a controller, the bounce is rejected.

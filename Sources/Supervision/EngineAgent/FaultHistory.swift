@@ -7,7 +7,7 @@ package import Logging
 
 /// Remembers crashes and an operator's parks across restarts, and parks the affected workers; see `Manifold.quarantinable()`.
 ///
-/// Pass it to `EngineControl` and `AgentPlugins`. Thread-safe.
+/// Pass it to `EngineControl` and `ExternalWorkers`. Thread-safe.
 package struct FaultHistory: Sendable {
     private let file: URL
     private let logger: Logger

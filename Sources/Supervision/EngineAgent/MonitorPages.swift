@@ -13,7 +13,7 @@ struct MonitorPages: Sendable {
     let essentialWorkers: [String]?
     let engine: Engine
     let metrics: MetricRegistry
-    var plugins: AgentPlugins?
+    var plugins: ExternalWorkers?
     private let recentEvents = Locked<[String: [String]]>([:])
 
     /// Keeps the last events of each worker, from now until the engine ends.

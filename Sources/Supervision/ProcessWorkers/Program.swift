@@ -6,17 +6,17 @@ public import Logging
 /// An external program with its arguments and environment. Together, they may have about 128 KiB.
 public struct Program: Sendable {
     /// A signal that asks a program to stop.
-    public struct StopSignal: Hashable, Sendable {
+    public struct Signal: Hashable, Sendable {
         /// SIGTERM.
-        public static let terminate = StopSignal(number: SIGTERM)
+        public static let terminate = Signal(number: SIGTERM)
         /// SIGINT, which PostgreSQL needs for a fast shutdown.
-        public static let interrupt = StopSignal(number: SIGINT)
+        public static let interrupt = Signal(number: SIGINT)
         /// SIGQUIT, which nginx needs for a graceful shutdown.
-        public static let quit = StopSignal(number: SIGQUIT)
+        public static let quit = Signal(number: SIGQUIT)
         /// SIGHUP.
-        public static let hangUp = StopSignal(number: SIGHUP)
+        public static let hangUp = Signal(number: SIGHUP)
         /// SIGUSR1, which HAProxy needs for a graceful shutdown.
-        public static let user1 = StopSignal(number: SIGUSR1)
+        public static let user1 = Signal(number: SIGUSR1)
 
         let number: Int32
 
@@ -35,7 +35,7 @@ public struct Program: Sendable {
     /// The working directory. Nil means that of the agent.
     public var directory: String?
     /// The signal that asks the program to stop.
-    public var stopSignal: StopSignal
+    public var stopSignal: Signal
     /// Whether all processes get the stop signal at once, as with `KillMode=control-group`. Otherwise only the first one does.
     public var signalsAll: Bool
     /// The name or number of the user as which the program runs, with all groups of this user. The agent must run as root for this.
@@ -64,7 +64,7 @@ public struct Program: Sendable {
         _ arguments: [String] = [],
         environment: [String: String] = [:],
         directory: String? = nil,
-        stopSignal: StopSignal = .terminate,
+        stopSignal: Signal = .terminate,
         signalsAll: Bool = false,
         user: String? = nil,
         logLinesPerSecond: Int? = nil,

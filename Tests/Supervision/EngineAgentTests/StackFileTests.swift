@@ -6,7 +6,7 @@ import Testing
 
 @Suite struct StackFileTests {
     @discardableResult
-    private func read(_ text: String) throws -> [ProgramPlugin] {
+    private func read(_ text: String) throws -> [ProgramDeclaration] {
         let entries = try ProgramFiles.read(Array(text.utf8), path: "stack", directory: "/")
         let set = try ProgramSet(entries, workers: Set(entries.map(\.name)), stack: Stack())
         for entry in entries { _ = try set.manifold(for: entry, in: Engine()) }
@@ -67,7 +67,7 @@ import Testing
         let page = URL(filePath: #filePath).appending(path: "../../../../docs/agents/holdfast-agent.md").standardized
         let text = try String(contentsOf: page, encoding: .utf8)
         let rows = text.split(separator: "## The keys")[1].matches(of: /\n\| `([a-z-]+)` \| ?(?:`([^`]+)`)?/)
-        #expect(rows.map { String($0.1) }.sorted() == ProgramPlugin.CodingKeys.allCases.map(\.rawValue).sorted())
+        #expect(rows.map { String($0.1) }.sorted() == ProgramDeclaration.CodingKeys.allCases.map(\.rawValue).sorted())
         for row in rows {
             guard let value = row.2 else { continue }
             let programs = try self.read("a: {command: x, lease: l}\nb: {command: x, lease: l, \(row.1): \(value)}")

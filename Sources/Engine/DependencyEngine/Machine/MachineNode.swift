@@ -130,7 +130,7 @@ package struct MachineNode: Sendable {
     var startCount = 0
     /// The number of workers and start functions that did not end in time and may still run.
     var abandonedCount = 0
-    var failures = FailureRecord()
+    var failures = FailureCounts()
     /// Why a worker or start function last failed, ended by itself or asked for a restart. Nil if that never happened.
     var endReason: String?
     /// What went wrong when the previous worker had to stop. Nil if it stopped cleanly, or ended by itself.
@@ -142,7 +142,7 @@ package struct MachineNode: Sendable {
 }
 
 /// Counts the failures of one manifold.
-struct FailureRecord: Sendable {
+struct FailureCounts: Sendable {
     /// The number of failures in a row. The count begins again after the manifold was ready for some time (see
     /// `RestartPolicy.healthyAfter`) or was resumed.
     var inARow = 0

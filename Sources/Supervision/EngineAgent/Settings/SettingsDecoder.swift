@@ -14,7 +14,7 @@ struct SettingsError: Error, CustomStringConvertible {
 /// `value` is a part of the settings, which are `Sendable`, and never changes after they are decoded.
 struct DecodedSetting: @unchecked Sendable {
     var value: Any?
-    var source = SettingSource.standard
+    var source = SettingOrigin.standard
     /// The keys or list indices that this setting's `init(from:)` has read.
     var parts: Set<String> = []
     /// The keys that the operator has written.
@@ -32,7 +32,7 @@ struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
     var kept: [SettingKey: DecodedSetting] = [:]
     let results = Results()
     private(set) var key: SettingKey = []
-    private(set) var source = SettingSource.file
+    private(set) var source = SettingOrigin.file
     private(set) var defaultValue: Any?
     private var given: JSONValue?
     /// The text of a variable or a credential. The type of the setting decides what it means.

@@ -19,7 +19,7 @@ extension SettingKey {
 }
 
 /// Where the value of a setting comes from.
-enum SettingSource: Hashable, CustomStringConvertible {
+enum SettingOrigin: Hashable, CustomStringConvertible {
     case standard, file
     case variable(String)
     case credential(URL)
@@ -81,7 +81,7 @@ struct SettingsSources: Sendable {
         }
     }
 
-    func override(of key: SettingKey) throws -> (text: String, source: SettingSource)? {
+    func override(of key: SettingKey) throws -> (text: String, source: SettingOrigin)? {
         guard !self.variables.isEmpty || !self.credentials.isEmpty else { return nil }
         let name = key.variableName
         if let text = self.variables[name] { return (text, .variable(self.prefix + name)) }

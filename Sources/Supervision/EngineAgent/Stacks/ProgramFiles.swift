@@ -4,7 +4,7 @@ import HoldfastJSON
 
 /// The declaration of a program, and where it is written.
 struct ProgramEntry: Sendable {
-    var declaration = ProgramPlugin()
+    var declaration = ProgramDeclaration()
     let name: String
     let path: String
     /// The lines of all keys in a YAML file.
@@ -16,7 +16,7 @@ struct ProgramEntry: Sendable {
         return self.path + (line.map { ":\($0)" } ?? "")
     }
 
-    func error(_ key: ProgramPlugin.CodingKeys, _ problem: String) -> ConfigurationError {
+    func error(_ key: ProgramDeclaration.CodingKeys, _ problem: String) -> ConfigurationError {
         ConfigurationError("\(self.site(of: [key.rawValue])): \(self.name): \"\(key.rawValue)\" \(problem)")
     }
 }
@@ -118,7 +118,7 @@ enum ProgramFiles {
             (RemovedNames.problem(with: key) ?? ForeignKeys.problem(with: key)).map { message($0, at: [key]) }
         }
         guard wrongKeys.isEmpty else { throw ConfigurationError(wrongKeys.joined(separator: "\n")) }
-        do { entry.declaration = try SettingsDecoder(SettingsSources(untyped: keys)).decode(ProgramPlugin.self) } catch
+        do { entry.declaration = try SettingsDecoder(SettingsSources(untyped: keys)).decode(ProgramDeclaration.self) } catch
         {
             throw ConfigurationError(message("\(error)", at: (error as? SettingsError)?.key ?? []))
         }

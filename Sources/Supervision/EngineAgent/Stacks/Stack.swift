@@ -22,7 +22,7 @@ package struct Stack: Sendable {
 
 /// The programs of all files. Checks the rules that involve several of them, and creates their manifolds.
 struct ProgramSet {
-    private let programs: [String: ProgramPlugin]
+    private let programs: [String: ProgramDeclaration]
     /// The names of all workers of the agent.
     private let workers: Set<String>
     private let stack: Stack?
@@ -77,7 +77,7 @@ struct ProgramSet {
             throw entry.error(program.manual ? .manual : .endsStack, "works only with holdfast-agent: remove it")
         }
         for name in program.needs + program.after {
-            let key: ProgramPlugin.CodingKeys = program.needs.contains(name) ? .needs : .after
+            let key: ProgramDeclaration.CodingKeys = program.needs.contains(name) ? .needs : .after
             guard self.workers.contains(name) else {
                 let (noun, known) = self.stack == nil ? ("worker", self.workers) : ("program", Set(self.programs.keys))
                 throw entry.error(

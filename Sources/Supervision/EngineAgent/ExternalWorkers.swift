@@ -16,7 +16,7 @@ package protocol SharedObjectLoader: Sendable {
 /// Reads the plugins of a directory: external programs (see `ProgramFiles`), and shared objects (`NAME.so`) if it has a loader.
 ///
 /// A reload calls `read`, `Contents.declare` and `commit`, in this order and from one task. The properties are thread-safe.
-package struct AgentPlugins: Sendable {
+package struct ExternalWorkers: Sendable {
     private let directory: PluginDirectory
     let stack: Stack?
     /// Whether other users must not be able to change the declarations of programs, even if the agent is not root.

@@ -1,7 +1,7 @@
 import DependencyEngine
 import HoldfastAPIMessages
 
-extension AgentPlugins {
+extension ExternalWorkers {
     /// One version of a file.
     struct Version: Sendable {
         let checksum: UInt64

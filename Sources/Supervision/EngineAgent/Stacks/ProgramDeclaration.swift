@@ -7,7 +7,7 @@ import Logging
 import ProcessWorkers
 
 /// The declaration of an external program: an entry of `holdfast.yaml` or `NAME.holdfast.yaml`.
-struct ProgramPlugin: AgentSettings {
+struct ProgramDeclaration: AgentSettings {
     var command = CommandSetting.words([])
     var needs: [String] = []
     var after: [String] = []
