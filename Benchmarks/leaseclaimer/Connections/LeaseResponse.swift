@@ -68,8 +68,8 @@ struct LeaseResponse {
     init(_ message: ByteBuffer, answers: inout [Answer]) throws(Malformed) {
         answers.removeAll(keepingCapacity: true)
         let bulk = message.withUnsafeReadableBytes { bytes in
-            var reader = JSONReader(bytes.assumingMemoryBound(to: UInt8.self))
-            return Self.readBulk(&reader, &answers)
+            let text = bytes.assumingMemoryBound(to: UInt8.self)
+            return Self.readBulk(text.span, &answers)
         }
         if let bulk {
             self.id = bulk
@@ -111,36 +111,38 @@ struct LeaseResponse {
     /// Reads a response with a list of results. This is faster than `JSONValue.parse`, because it does not create JSON
     /// values. Returns `nil` if the message has a different form. The caller must then parse it as
     /// `JSONValue`.
-    private static func readBulk(_ reader: inout JSONReader, _ answers: inout [Answer]) -> UInt64? {
-        guard reader.skip(exactly: #"{"request-id":"#), let id = reader.wholeNumber(), id > 0,
-            reader.skip(exactly: #","response":{"results":["#)
+    private static func readBulk(_ bytes: Span<UInt8>, _ answers: inout [Answer]) -> UInt64? {
+        var reader = JSONReader()
+        guard reader.skip(exactly: #"{"request-id":"#, in: bytes), let id = reader.wholeNumber(in: bytes), id > 0,
+            reader.skip(exactly: #","response":{"results":["#, in: bytes)
         else { return nil }
         repeat {
-            guard let answer = Self.readAnswer(&reader) else { return nil }
+            guard let answer = Self.readAnswer(&reader, in: bytes) else { return nil }
             answers.append(answer)
-        } while reader.skip(UInt8(ascii: ","))
-        guard reader.skip(UInt8(ascii: "]")) else { return nil }
-        while reader.skip(UInt8(ascii: ",")) {
-            guard reader.plainKey() != nil, reader.wholeNumber() != nil else { return nil }
+        } while reader.skip(UInt8(ascii: ","), in: bytes)
+        guard reader.skip(UInt8(ascii: "]"), in: bytes) else { return nil }
+        while reader.skip(UInt8(ascii: ","), in: bytes) {
+            guard reader.plainKey(in: bytes) != nil, reader.wholeNumber(in: bytes) != nil else { return nil }
         }
-        guard reader.skip(UInt8(ascii: "}")), reader.skip(UInt8(ascii: "}")), reader.isAtEnd() else { return nil }
+        guard reader.skip(UInt8(ascii: "}"), in: bytes), reader.skip(UInt8(ascii: "}"), in: bytes), reader.isAtEnd(in: bytes) else { return nil }
         return UInt64(id)
     }
 
-    private static func readAnswer(_ reader: inout JSONReader) -> Answer? {
-        guard reader.skip(UInt8(ascii: "{")) else { return nil }
-        var answer = Answer(outcome: reader.skip(exactly: #""outcome":"applied","#) ? .applied : .error)
+    private static func readAnswer(_ reader: inout JSONReader, in bytes: Span<UInt8>) -> Answer? {
+        guard reader.skip(UInt8(ascii: "{"), in: bytes) else { return nil }
+        var answer = Answer(outcome: reader.skip(exactly: #""outcome":"applied","#, in: bytes) ? .applied : .error)
         repeat {
-            guard let key = reader.plainKey() else { return nil }
-            if let text = reader.plainString() {
+            guard let keyRange = reader.plainKey(in: bytes) else { return nil }
+            let key = bytes.extracting(keyRange)
+            if let text = reader.plainString(in: bytes) {
                 if key.equals("outcome") {
-                    guard let outcome = Answer.Outcome(text) else { return nil }
+                    guard let outcome = Answer.Outcome(bytes.extracting(text)) else { return nil }
                     answer.outcome = outcome
                 } else if key.equals("reason") {
-                    answer.reason = String(decoding: text.prefix(String.longestReason), as: UTF8.self)
+                    answer.reason = bytes.text(at: text.prefix(String.longestReason))
                 }
             } else {
-                guard let number = reader.wholeNumber() else { return nil }
+                guard let number = reader.wholeNumber(in: bytes) else { return nil }
                 if key.equals("token") {
                     answer.token = UInt64(number)
                 } else if key.equals("retry-after-ms") {
@@ -149,8 +151,8 @@ struct LeaseResponse {
                     answer.nextRenewal = .milliseconds(number)
                 }
             }
-        } while reader.skip(UInt8(ascii: ","))
-        return reader.skip(UInt8(ascii: "}")) ? answer : nil
+        } while reader.skip(UInt8(ascii: ","), in: bytes)
+        return reader.skip(UInt8(ascii: "}"), in: bytes) ? answer : nil
     }
 }
 
@@ -169,7 +171,7 @@ extension Answer {
             self.init(outcome: value == [:] || value["error"] != nil ? .applied : .error)
             return
         }
-        self.init(outcome: word.withUTF8 { Outcome($0) } ?? .error)
+        self.init(outcome: word.withUTF8 { Outcome($0.span) } ?? .error)
         self.token = value["token"]?.int.flatMap { UInt64(exactly: $0) }
         self.reason = value["reason"]?.string?.shortened
         self.retryAfter = value["retry-after-ms"]?.int.map { .milliseconds($0) }
@@ -178,7 +180,7 @@ extension Answer {
 }
 
 extension Answer.Outcome {
-    fileprivate init?(_ word: UnsafeBufferPointer<UInt8>) {
+    fileprivate init?(_ word: Span<UInt8>) {
         if word.equals("applied") {
             self = .applied
         } else if word.equals("held") {

@@ -35,9 +35,10 @@ extension JSONValue {
 
     private static func parse(text: UnsafeBufferPointer<UInt8>, limits: JSONLimits) -> Result<JSONValue, JSONError> {
         Result { () throws(JSONError) in
-            var reader = try JSONReader(text, limits: limits)
-            let value = try reader.value()
-            try reader.expectEnd()
+            let bytes = text.span
+            var reader = try JSONReader(for: bytes, limits: limits)
+            let value = try reader.value(in: bytes)
+            try reader.expectEnd(in: bytes)
             return value
         }
     }

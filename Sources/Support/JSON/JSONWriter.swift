@@ -83,7 +83,7 @@ package import NIOCore
         var text = text
         text.withUTF8 { bytes in
             var start = 0
-            var index = bytes.endOfPlainText(from: 0)
+            var index = bytes.span.endOfPlainText(from: 0)
             while index < bytes.count {
                 if Self.mustEscape(bytes[index]) {
                     self.writeBytes(UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(bytes)[start..<index]))

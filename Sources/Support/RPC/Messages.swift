@@ -142,7 +142,8 @@ extension RPCMessage {
         let result: Result<RPCMessage, RPCMessageError> = buffer.withUnsafeReadableBytes { bytes in
             var parser = MessageParser()
             do throws(JSONError) {
-                try parser.read(bytes.assumingMemoryBound(to: UInt8.self), limits: limits)
+                let text = bytes.assumingMemoryBound(to: UInt8.self)
+                try parser.read(text.span, limits: limits)
                 return .success(parser.message)
             } catch {
                 let (id, spelling) = (parser.message.request.id, parser.message.spelling)
@@ -187,15 +188,15 @@ private struct MessageParser {
     /// this id.
     private var wrongKind: JSONError?
 
-    mutating func read(_ bytes: UnsafeBufferPointer<UInt8>, limits: JSONLimits) throws(JSONError) {
-        var reader = try JSONReader(bytes, limits: limits)
-        if try reader.enterObject() {
+    mutating func read(_ bytes: Span<UInt8>, limits: JSONLimits) throws(JSONError) {
+        var reader = try JSONReader(for: bytes, limits: limits)
+        if try reader.enterObject(in: bytes) {
             repeat {
-                let (key, offset) = try reader.key()
-                try self.readMember(key, at: offset, from: &reader)
-            } while try reader.moveToNextMember()
+                let (key, offset) = try reader.key(in: bytes)
+                try self.readMember(key, at: offset, in: bytes, from: &reader)
+            } while try reader.moveToNextMember(in: bytes)
         }
-        try reader.expectEnd()
+        try reader.expectEnd(in: bytes)
         if let wrongKind = self.wrongKind { throw wrongKind }
         guard self.message.request.id > 0 else {
             throw JSONError(.wrongKind(member: "request-id", expected: "an integer of at least 1"), at: 0)
@@ -206,9 +207,10 @@ private struct MessageParser {
     private mutating func readMember(
         _ key: String,
         at offset: Int,
+        in bytes: Span<UInt8>,
         from reader: inout JSONReader
     ) throws(JSONError) {
-        let value = try reader.value()
+        let value = try reader.value(in: bytes)
         guard let field = Field(key) else { return }
         guard self.fields & field.bit == 0 else { throw JSONError(.duplicateKey(key), at: offset) }
         self.fields |= field.bit

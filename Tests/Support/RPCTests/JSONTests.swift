@@ -13,11 +13,10 @@ struct JSONTests {
         arguments: [("[1,", 3), ("[1,2", 3), ("[1", 0), ("[2,", 0), (" [1,", 0)]
     )
     func exactText(text: String, skipped: Int) {
-        Array(text.utf8).withUnsafeBufferPointer { bytes in
-            var reader = JSONReader(bytes)
-            let isSkipped = reader.skip(exactly: "[1,")
-            #expect(isSkipped == (skipped > 0) && reader.index == skipped)
-        }
+        let bytes = Array(text.utf8)
+        var reader = JSONReader()
+        let isSkipped = reader.skip(exactly: "[1,", in: bytes.span)
+        #expect(isSkipped == (skipped > 0) && reader.index == skipped)
     }
 
     @Test(
@@ -201,7 +200,8 @@ struct JSONTests {
             for position in 0..<19 {
                 var text = [UInt8](repeating: UInt8(ascii: "!"), count: 19)
                 text[position] = byte
-                #expect(text.withUnsafeBufferPointer { $0.endOfPlainText(from: 0) } == (isPlain ? 19 : position))
+                let end = text.span.endOfPlainText(from: 0)
+                #expect(end == (isPlain ? 19 : position))
             }
         }
     }
