@@ -14,16 +14,16 @@ import Testing
         try await Shell.with(size: 3) { shell in
             try await shell.expect(
                 """
-                holdfast account add alice --role user --save alice.json | fails grep token:
+                holdfast account add alice --role user --save alice.json | fails 1 grep token:
                 holdfast account add mysql/0 --role agent --format json | grep '"account":"unit-mysql-0".*"token":"[0-9a-f]*"'
-                fails holdfast account add alice --role admin
-                fails holdfast account add bob --role user --save alice.json
-                fails holdfast account remove admin
+                fails 1 holdfast account add alice --role admin
+                fails 1 holdfast account add bob --role user --save alice.json
+                fails 1 holdfast account remove admin
                 python3 -c "import json; c = json.load(open('client.json')); c['controllers'] *= 2; print(json.dumps(c))" >twice.json
                 chmod 600 twice.json; HOLDFAST_CONFIG=twice.json holdfast status 2>&1 | grep 'answers at several addresses'
                 holdfast account list | grep 'user-alice *user'
                 HOLDFAST_CONFIG=alice.json holdfast lease run db -- holdfast lease check db | grep 'held by alice/'
-                HOLDFAST_CONFIG=alice.json fails holdfast lease claim db --holder bob
+                HOLDFAST_CONFIG=alice.json fails 1 holdfast lease claim db --holder bob
                 HOLDFAST_CONFIG=alice.json holdfast account rotate alice 2>&1 | grep 'requires the role admin'
                 cp alice.json old-alice.json
                 """
@@ -37,7 +37,7 @@ import Testing
             try await eventually("all connections are closed") { !connections.contains { $0.isOpen } }
             try await shell.expect(
                 """
-                HOLDFAST_CONFIG=old-alice.json fails holdfast lease check db
+                HOLDFAST_CONFIG=old-alice.json fails 1 holdfast lease check db
                 HOLDFAST_CONFIG=alice.json holdfast lease check db
                 grep 'user-admin from 127.0.0.1 requested to rotate the token of user-alice' ?/log
                 grep 'user-alice from 127.0.0.1 logged in' ?/log
@@ -54,7 +54,7 @@ import Testing
             try await shell.expect(
                 """
                 await holdfast engine report --controller \(address)
-                HOLDFAST_CONFIG=old.json fails holdfast engine report --controller \(address)
+                HOLDFAST_CONFIG=old.json fails 1 holdfast engine report --controller \(address)
                 """
             )
         }
@@ -70,16 +70,16 @@ import Testing
                 cp client.json old.json; cp -r 1/data/identity stolen
                 holdfast cluster certificates | grep automatic
                 holdfast cluster certificates replace-key 1
-                fails cmp stolen/controller.key 1/data/identity/controller.key
-                fails holdfast cluster certificates rotate-authority --finish
-                fails holdfast cluster certificates rotate-authority --ca-file missing/ca.pem
+                fails 1 cmp stolen/controller.key 1/data/identity/controller.key
+                fails 1 holdfast cluster certificates rotate-authority --finish
+                fails 1 holdfast cluster certificates rotate-authority --ca-file missing/ca.pem
                 for n in 1 2; do holdfast cluster certificates rotate-authority --ca-file ca-$n.pem; done
                 cmp ca-1.pem ca-2.pem
                 \(try shell.codeBlock("Replace the authority", in: "cluster/certificates"))
                 await '[ $(cat ?/log | grep -c "connected to another controller") -ge 12 ]'
                 await holdfast lease claim other --holder b
                 HOLDFAST_CONFIG=old.json holdfast status | grep 'clocks of both hosts'
-                fails curl --insecure --cert stolen/controller.pem --key stolen/controller.key https://\(shell.cluster.controllers[1].address)/metrics
+                fails 1 curl --insecure --cert stolen/controller.pem --key stolen/controller.key https://\(shell.cluster.controllers[1].address)/metrics
                 await grep "'check the clocks'" 2/log
                 echo garbage >2/data/identity/controller.pem
                 await grep identity-invalid 2/log
@@ -154,7 +154,7 @@ import Testing
             let get = "curl --silent --fail --cacert authority/ca.pem"
             try await shell.expect(
                 """
-                fails \(get) https://\(main)/metrics
+                fails 1 \(get) https://\(main)/metrics
                 \(get) --cert 1/data/identity/controller.pem --key 1/data/identity/controller.key https://\(main)/metrics >page
                 PATH=$PATH:\(Self.tools)/usr/bin promtool check metrics <page
                 """
@@ -162,7 +162,7 @@ import Testing
             try await shell.cluster.kill9(1)
             try shell.cluster.configure(1, ["metrics-listen": own, "metrics-public": true])
             try shell.cluster.start(1)
-            try await shell.expect("await \(get) https://\(own)/metrics; fails \(get) https://\(main)/metrics")
+            try await shell.expect("await \(get) https://\(own)/metrics; fails 1 \(get) https://\(main)/metrics")
         }
     }
 

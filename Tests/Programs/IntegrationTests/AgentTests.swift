@@ -32,7 +32,7 @@ import Testing
             logged 'its settings changed' EVENT=bounced WORKER=tenants/web
             shop engine report | grep 'database  *ready  *1 '
             echo '{"greeting": 1}' >/etc/shop.json
-            fails systemctl reload shop
+            fails 1 systemctl reload shop
             logged '/etc/shop.json: "greeting" must be a text' EVENT=reload-failed
             shop engine bounce tenants/web
             await 'shop engine history tenants/web | grep "generation 3.*ready"'
@@ -50,7 +50,7 @@ import Testing
             [ $(show Result shop) = success ]
             logged stopped EVENT=agent-stopped
             shop logs | grep -i watchdog
-            fails journalctl --grep "thread priority"
+            fails 1 journalctl --grep "thread priority"
             """#
         )
     }
@@ -70,7 +70,7 @@ import Testing
             await 'grep "added south; removed north" log'
             await 'shop engine why south | grep ready'
             kill $!
-            fails wait $!
+            fails 1 wait $!
             grep 'error .*database stopped.*the disk is full' log
             tail -n 1 log | grep agent-failed
             echo '{"cansave": false}' >settings.json
@@ -92,10 +92,10 @@ import Testing
             systemctl reload shop
             logged 'no setting' EVENT=reloaded
             get '/?worker=cache' | grep "pid: $(pgrep -f '^sleep 999').*Recent events"
-            fails journalctl --unit shop --grep 'swordfish|CREDENTIALS'
-            fails shop 2>log
+            fails 1 journalctl --unit shop --grep 'swordfish|CREDENTIALS'
+            fails 1 shop 2>log
             grep "process $(show MainPID shop)" log
-            fails shop --socket /other --listen 9100 2>log
+            fails 1 shop --socket /other --listen 9100 2>log
             grep 'cannot listen on 127.0.0.1:9100' log
             systemctl stop shop
 
@@ -106,7 +106,7 @@ import Testing
             await 'grep "no setting" log'
             pkill -KILL -f '^sleep 999'
             await 'shop engine report | grep "using <secret>"'
-            fails grep 'swordfish\|SHOP_PASSWORD' log
+            fails 1 grep 'swordfish\|SHOP_PASSWORD' log
             """#
         )
     }
@@ -116,7 +116,7 @@ import Testing
         try await self.run(
             #"""
             runs() { await "shop engine why database $* | grep ready"; }
-            refused() { fails shop "$@" 2>log; grep "another agent (process $!)" log; fails grep database log; }
+            refused() { fails 1 shop "$@" 2>log; grep "another agent (process $!)" log; fails 1 grep database log; }
             shop --state state --socket /sockets/a 2>/dev/null &
             runs --socket /sockets/a
             refused --socket /sockets/a
@@ -162,7 +162,7 @@ import Testing
         try await self.run(
             #"""
             install -D Greeter.so /plugins/Greeter.so
-            fails shop check --plugins /plugins 2>log
+            fails 1 shop check --plugins /plugins 2>log
             grep 'only holdfastd loads shared objects' log
             cluster 1
             setting '"plugin-directory": "\/plugins", "plugins": {"Greeter": {"name": "Ada"}}'
@@ -191,7 +191,7 @@ import Testing
             kill $!
             wait $!
             grep agent-stopped json
-            fails grep -e swordfish -e message...saved json
+            fails 1 grep -e swordfish -e message...saved json
             """#
         )
     }
@@ -201,7 +201,7 @@ import Testing
         try await self.run(
             #"""
             echo '{"traps": true}' >/etc/shop.json
-            for _ in 1 2 3; do SWIFT_BACKTRACE=enable=no fails shop --state state 2>log; done
+            for _ in 1 2 3; do SWIFT_BACKTRACE=enable=no fails 1 shop --state state 2>log; done
             grep 'the worker import has crashed' log
             mkdir /plugins
             echo 'job: {command: setsid sleep 999 & echo $! >/daemon; wait, probe: test -s /daemon}' >/plugins/holdfast.yaml

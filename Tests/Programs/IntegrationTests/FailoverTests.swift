@@ -112,7 +112,7 @@ import Testing
                 \(check)
                 \(check) --data 2>&1 | grep '1/data/raft.db-wal'
                 holdfastd salvage backup --config 1/holdfastd.json | grep 'leases: 1'
-                fails holdfastd salvage backup --config 1/holdfastd.json
+                fails 1 holdfastd salvage backup --config 1/holdfastd.json
                 find 1/data -type f | xargs sha256sum | cmp - before
                 holdfastd restore backup --yes --directory new --controller 1=\(shell.cluster.controllers[0].address)
                 holdfastd check --data --config new/1/holdfastd.json | grep 'leases: 1'

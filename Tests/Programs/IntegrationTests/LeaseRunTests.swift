@@ -445,7 +445,7 @@ import Testing
                 grep 'liveness probe fails.*unhealthy' status
                 await '! kill -0 $(cat daemon probe)'
                 holdfast lease check db | grep free
-                fails \(self.run) --probe false --start-timeout 1s -- work main
+                fails 69 \(self.run) --probe false --start-timeout 1s -- work main
                 grep 'not ready within' status
                 """
             )
@@ -464,7 +464,7 @@ import Testing
                 wait $! || [ $? = 69 ]
                 grep unhealthy status
                 holdfast lease claim db --slots 2 --holder c --for 1h
-                fails holdfast lease claim db --slots 2 --holder d --for 1h
+                fails 3 holdfast lease claim db --slots 2 --holder d --for 1h
                 """
             )
         }
@@ -477,7 +477,7 @@ import Testing
         try await Shell.with { shell in
             try await shell.expect(
                 """
-                for _ in 1 2 3 4; do fails holdfast lease run db --priority 1 --holder broken -- false; done
+                for _ in 1 2 3 4; do fails 1 holdfast lease run db --priority 1 --holder broken -- false; done
                 for signal in KILL TERM; do
                     holdfast lease run db --priority 1 --holder $signal -- work $signal &
                     await "holdfast lease list --namespace failures | grep $signal"
@@ -493,7 +493,7 @@ import Testing
                 [ $($preferred KILL --timeout 2s -- true || echo $?) = 3 ]
                 grep '"state":"held"' status
                 $preferred TERM -- true 2>errors
-                fails grep ignoring errors
+                fails 1 grep ignoring errors
                 """
             )
         }

@@ -119,7 +119,7 @@ import Testing
                 await 'holdfast lease check db | grep waiting'
                 mv app away
                 await '\(status) | grep -E "not found: ./app|./app is missing"'
-                holdfast lease check db | fails grep waiting
+                holdfast lease check db | fails 1 grep waiting
                 mv away app
                 await 'holdfast lease check db | grep waiting'
                 holdfast lease revoke db --force

@@ -40,7 +40,7 @@ import Testing
                 await [ -e held$n ]
             done
             kill -STOP $(show MainPID holdfastd@2)
-            fails holdfast cluster can-stop 1 --timeout 0s
+            fails 3 holdfast cluster can-stop 1 --timeout 0s
             holdfast cluster can-stop 2
             # The holders must have extended their leases by the time this one ends.
             await holdfast lease claim timer --holder a --for 10s
@@ -101,14 +101,14 @@ import Testing
                 await [ -e a ]
                 : >server.key
                 await 'grep "identity-invalid.*tls-key\|tls-key.*identity-invalid" 1/log'
-                fails holdfastd check --config 1/holdfastd.json
+                fails 1 holdfastd check --config 1/holdfastd.json
                 holdfast lease list
                 issue other.test
                 await get company.pem other.test
                 holdfast lease list 2>&1 | grep 'for another host'
                 rm a
                 wait $!
-                HOLDFAST_CONFIG=client.json holdfast lease list | fails grep db
+                HOLDFAST_CONFIG=client.json holdfast lease list | fails 1 grep db
                 """#
             )
         }
@@ -131,10 +131,10 @@ import Testing
                     sed -i "s/127.0.0.1/$1/; s|-----BEGIN.*\"|$(sed 's/$/\\\\n/' company.pem | tr -d '\n')\"|" company.json
                     HOLDFAST_CONFIG=company.json holdfast lease list 2>&1
                 }
-                for key in rsa:1024 rsa-pss ed448 'ec -pkeyopt group:'{P-224,secp256k1}; do issue DNS:localhost; fails check; done
+                for key in rsa:1024 rsa-pss ed448 'ec -pkeyopt group:'{P-224,secp256k1}; do issue DNS:localhost; fails 1 check; done
                 for key in rsa:2048 ed25519 'ec -pkeyopt group:'P-{521,384,256}; do issue IP:127.0.0.1,DNS:LocalHost; check; connect localhost; done
                 issue DNS:localhost -addext extendedKeyUsage=clientAuth
-                fails check
+                fails 1 check
                 issue IP:127.0.0.1,DNS:other.test
                 connect 127.0.0.1
                 connect localhost | grep 'for another host'

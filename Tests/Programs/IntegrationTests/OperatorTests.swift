@@ -54,7 +54,7 @@ import Testing
             try await shell.expect(
                 """
                 holdfast cluster transfer 1
-                fails holdfast cluster transfer 9 2>errors
+                fails 1 holdfast cluster transfer 9 2>errors
                 grep '^holdfast: no other controller has this id' errors
                 """
             )
@@ -129,7 +129,7 @@ import Testing
                 done
                 check() { HOLDFASTD_MONITORED_LEASES="[$(seq -s, -f '{"lease":"l%g"}' $1)]" holdfastd check --config 1/holdfastd.json; }
                 check 100
-                fails check 101
+                fails 1 check 101
                 """#
             )
         }
@@ -153,7 +153,7 @@ import Testing
         try await Shell.with { shell in
             try await shell.expect(
                 """
-                says() { fails holdfast "${@:2}" >printed 2>errors; [ ! -s printed ]; grep -- "$1" errors; }
+                says() { fails 1 holdfast "${@:2}" >printed 2>errors; [ ! -s printed ]; grep -- "$1" errors; }
                 says "'release'.*revoke" lease release db
                 says 'needs a unit' lease claim db --for 30
                 says 'not applied' lease extend db --holder a
@@ -193,7 +193,7 @@ import Testing
                 $claim c --timeout 3s >held || [ $? = 3 ]
                 grep 'held by' held
                 holdfast lease check db >check
-                fails grep waiting check
+                fails 1 grep waiting check
                 holdfast lease revoke db --holder a
                 $claim b --timeout 1m --value new | grep 'db#2: granted to b.*has not changed'
                 $claim c --timeout 1m | grep 'db: granted to c'
@@ -227,7 +227,7 @@ import Testing
             try await shell.expect(
                 """
                 holdfast lease run db -- true
-                fails holdfast lease run db -- sh -c 'holdfast lease revoke db; sleep 99'
+                fails 75 holdfast lease run db -- sh -c 'holdfast lease revoke db; sleep 99'
                 holdfast lease claim db
                 holdfast lease revoke db --force
                 [ "$(holdfast lease history db | awk '{ print $NF }' | xargs)" = 'STATE released revoked revoked' ]

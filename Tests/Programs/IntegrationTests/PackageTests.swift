@@ -18,7 +18,7 @@ import Testing
             systemd-analyze security --offline=true --threshold=15 holdfastd@1.service | tail -n 1
             [ $(show Type) = $([ $(systemctl --version | grep -om 1 '^systemd [0-9]*' | cut -c 9-) -lt 253 ] && echo notify || echo notify-reload) ]
             [ $(stat -c %U /proc/$(show MainPID)) = holdfast ]
-            fails grep /lib/swift/ /proc/$(show MainPID)/maps
+            fails 1 grep /lib/swift/ /proc/$(show MainPID)/maps
             dpkg -L holdfast | grep man1/holdfast.lease.run.1.gz
             bash -c '. /usr/share/bash-completion/completions/holdfast; complete -p holdfast'
             logged 'is the leader of term' EVENT=leader-changed
@@ -30,7 +30,7 @@ import Testing
             await holdfast lease check db --holder a
             dpkg --remove holdfast
             [ -z "$(systemctl list-units --no-legend 'holdfastd@*')" ]
-            fails grep -sx holdfastd /proc/[0-9]*/comm
+            fails 1 pgrep -x holdfastd
             rm -r /etc/systemd/system/holdfastd@2.socket.d
             dpkg --purge holdfast
             [ -z "$(find /etc/systemd /run/systemd/generator /usr/{bin,lib,share} -maxdepth 3 -name '*holdfast*')" ]
@@ -49,7 +49,7 @@ import Testing
             mkdir /etc/holdfast-agent
             echo 'web: {command: echo leading; sleep 600, lease: web}' >/etc/holdfast-agent/holdfast.yaml
             systemctl start holdfastd@1 holdfast-agent
-            fails grep /lib/swift/ /proc/$(show MainPID)/maps
+            fails 1 grep /lib/swift/ /proc/$(show MainPID)/maps
             await 'holdfast logs | grep "is the leader of term"'
             await 'holdfast-agent logs web | grep leading'
             """#,
@@ -71,7 +71,7 @@ import Testing
             cp 1/holdfastd.json valid
             sed -i s/info/critical/ 1/holdfastd.json
             setting '"colour": 1'
-            fails systemctl reload holdfastd@1
+            fails 1 systemctl reload holdfastd@1
             await 'show StatusText | grep "leader of term.*reload failed.*colour"'
             logged colour EVENT=reload-failed
             holdfast engine bounce metrics
@@ -86,7 +86,7 @@ import Testing
             show StatusText | grep 'failed: .*colour'
             logged colour EVENT=agent-failed
             systemctl start holdfastd@1.socket
-            fails holdfast status
+            fails 1 holdfast status
             await systemctl is-failed holdfastd@1.socket
             """#
         )
@@ -127,7 +127,7 @@ import Testing
         try await Container.run(
             #"""
             cluster 1
-            fails holdfast logs
+            fails 1 holdfast logs
             systemctl start holdfastd@1.socket holdfastd@1
             holdfast logs metrics --follow >followed &
             await holdfast engine fail metrics
@@ -137,7 +137,7 @@ import Testing
             for command in 'bounce apiserver' 'park metrics'; do await holdfast engine $command --socket 1/data/engine.socket; done
             holdfast lease run db -- true
             await grep "'metrics parked'" followed
-            fails grep raft followed
+            fails 1 grep raft followed
             systemctl stop holdfastd@1.socket holdfastd@1
             holdfast engine history metrics --format json >history
             grep '"event":"backing-off","message-id":.*"worker":"metrics","generation":1,"attempt":2,"reason":.*"next-try"' history
@@ -145,9 +145,9 @@ import Testing
             holdfast logs --since 1h --controller 1 | grep status=9/KILL
             holdfast logs apiserver --since '2001-02-03 04:05' | grep 'apiserver: listening .*:17070'
             [ -z "$(holdfast logs --since 2200-01-01)" ]
-            fails holdfast logs --since soon
-            fails holdfast logs --controller 2
-            fails holdfast engine history metrix
+            fails 64 holdfast logs --since soon
+            fails 1 holdfast logs --controller 2
+            fails 1 holdfast engine history metrix
             journalctl -x EVENT=parked | grep 'holdfast engine resume metrics'
             [ -z "$(journalctl -q _COMM=holdfastd _TRANSPORT=syslog _TRANSPORT=stdout)" ]
             """#
@@ -214,7 +214,7 @@ import Testing
         try await Container.run(
             #"""
             dpkg -i holdfast-client.deb
-            fails type holdfastd
+            fails 1 type holdfastd
             holdfast status 2>&1 | grep /etc/holdfast/client.json
             dpkg -i holdfast.deb
             echo 127.0.1.1 host1 >>/etc/hosts

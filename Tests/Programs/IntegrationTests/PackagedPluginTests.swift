@@ -151,7 +151,7 @@ import Testing
             rm /plugins/{job.sh,holdfast.yaml}
 
             : >/plugins/Audit.so
-            fails systemctl reload holdfastd@1
+            fails 1 systemctl reload holdfastd@1
             logged 'Audit.so cannot be used' EVENT=plugin-rejected
             holdfast engine bounce audit
             why audit ': ready'

@@ -41,18 +41,18 @@ import Testing
 
                 systemctl stop a network.target network-of-a
                 [ $(show Result a) = success ]
-                fails holdfast lease check $1 --holder app/a
+                fails 3 holdfast lease check $1 --holder app/a
                 only $1 $2 b a
                 ip link set to-a up; systemctl start a; standby $1
 
                 systemctl kill --signal KILL b
                 await $2 a
-                fails $2 b
+                fails 1 $2 b
                 standby $1
 
                 ip link set to-a down
                 await $2 b
-                fails $2 a
+                fails 1 $2 a
             }
             \#(script)
             """#
@@ -71,9 +71,9 @@ import Testing
             [ -e /dev/log ] || touch /dev/log
             echo nonsense >/etc/haproxy/haproxy.cfg
             systemctl daemon-reload
-            fails systemctl start a
+            fails 1 systemctl start a
             systemctl stop a
-            holdfast lease history haproxy | fails grep app/a
+            holdfast lease history haproxy | fails 1 grep app/a
             printf '%s\n' 'frontend web' 'mode http' 'bind :80' 'http-request return status 200' >/etc/haproxy/haproxy.cfg
             serves() { ip netns exec $1 curl -sf 127.0.0.1; }
             failovers haproxy serves

@@ -90,7 +90,7 @@ import Testing
             journalctl --rotate
             entry rotated COLOUR=red
             await grep ^rotated answer
-            fails grep '^[ac] ' answer
+            fails 1 grep '^[ac] ' answer
             send cancel | grep CancellationError
             """#
         )

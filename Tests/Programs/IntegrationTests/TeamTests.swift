@@ -46,7 +46,7 @@ import Testing
                 await #expect(throws: LeaseClientError.self) { try await LeaseClient(configuration).connection() }
             }
             try await shell.expect(
-                "export HOLDFAST_CONFIG=operator.json; fails holdfast engine park raft; fails holdfast lease claim x --holder user"
+                "export HOLDFAST_CONFIG=operator.json; fails 1 holdfast engine park raft; fails 1 holdfast lease claim x --holder user"
             )
             #expect(try await state() == before && before.count == 6)
             #expect(
@@ -104,7 +104,7 @@ import Testing
                 """
                 \(try shell.codeBlock("Models", in: "cluster/accounts"))
                 holdfast lease claim db --model red --holder a --for 1h
-                fails holdfast model revoke red backup
+                fails 1 holdfast model revoke red backup
                 holdfast lease watch --model red >changes &
                 await grep db changes
                 kill $!
@@ -116,18 +116,18 @@ import Testing
                 holdfast model revoke controller backup
                 holdfast model remove red
                 holdfast model add red --uuid $uuid
-                holdfast lease history db --model red --format json | fails grep holder
-                HOLDFAST_CONFIG=backup.json fails holdfast lease list
+                holdfast lease history db --model red --format json | fails 1 grep holder
+                HOLDFAST_CONFIG=backup.json fails 1 holdfast lease list
                 holdfast model grant red backup
                 HOLDFAST_CONFIG=backup.json holdfast lease list
-                fails holdfast model remove controller
+                fails 1 holdfast model remove controller
                 holdfast account add mysql/0 --role agent --model red
                 holdfast account remove mysql/0 | grep 'unchanged.*unit-mysql-0:red'
                 holdfast account remove mysql/0:red | grep removed
                 holdfast model add $(printf %064d 0)
-                fails holdfast model add $(printf %065d 0)
+                fails 1 holdfast model add $(printf %065d 0)
                 holdfast account add many --role user $(printf -- '--model red %.0s' {1..40})
-                fails holdfast account add more --role user $(printf -- '--model red %.0s' {1..41})
+                fails 1 holdfast account add more --role user $(printf -- '--model red %.0s' {1..41})
                 """
             )
         }
@@ -146,7 +146,7 @@ import Testing
                 twice account add c --role user --save c.json
                 twice model grant red c
                 twice account remove a
-                fails holdfast account add b --role operator
+                fails 1 holdfast account add b --role operator
                 chmod 640 c.json; ln c.json hard; ln -s c.json soft
                 twice account rotate c --token-file token --save soft
                 grep -f token hard
@@ -170,7 +170,7 @@ import Testing
                 for command in claim extend check; do slot $command b | grep 'reboot#2'; done
                 slot claim c
                 holdfast lease claim other --slots 64
-                fails holdfast lease claim other --slots 65
+                fails 64 holdfast lease claim other --slots 65
                 """
             )
         }

@@ -81,7 +81,7 @@ import Testing
                 holdfast engine graph --focus metrics | grep metrics
                 holdfast engine park metrics
                 holdfast engine graph | grep metrics
-                fails holdfast engine fail metrics
+                fails 1 holdfast engine fail metrics
                 holdfast engine why raftforwarder 2>&1 | grep 'did you mean raft-forwarder?'
                 """
             )

@@ -7,7 +7,7 @@ moves() { await '[ -n "$(active)" ] && ! has_address $host && answers'; }
 process() { ps -o pid=,comm= $(cat /sys/fs/cgroup/system.slice/$host.service/cgroup.procs) | awk "/$1/ { print \$1 }"; }
 set_frozen() { echo $1 >/sys/fs/cgroup/system.slice/$host.service/cgroup.freeze; }
 
-stop() { systemctl stop $host; [ $(show Result $host) = success ]; fails has_address $host; moves; systemctl start $host; }
+stop() { systemctl stop $host; [ $(show Result $host) = success ]; fails 1 has_address $host; moves; systemctl start $host; }
 kill_run() { kill -KILL $(show MainPID $host); moves; }
 kill_guard() { kill -KILL $(process "(lease|worker)-guard"); moves; }
 partition() { ip link set to-$host down; moves; ip link set to-$host up; }
@@ -56,5 +56,5 @@ for fault in $faults; do
     await 'holdfast lease check address | grep "2 waiting" && answers'
     host=$(active)
     $fault
-    fails cat /overlaps
+    fails 1 cat /overlaps
 done

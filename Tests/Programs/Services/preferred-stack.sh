@@ -5,4 +5,4 @@ is_preferred
 host=b
 for fault in stop failed_link; do $fault; is_preferred; done
 kill_guard
-fails cat /overlaps
+fails 1 cat /overlaps

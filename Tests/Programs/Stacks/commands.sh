@@ -9,30 +9,30 @@ cache: {command: sleep 999, manual: true}
 seed: {command: echo >>seeded; test ! -e broken, needs: [web, cache], job: true, manual: true}
 tests: {command: exit 7, needs: [web], manual: true, ends-stack: true}
 END
-    fails holdfast-agent status
+    fails 1 holdfast-agent status
     exits 7 holdfast-agent run tests >output
-    fails grep sending output
+    fails 1 grep sending output
     exits 78 holdfast-agent run nothing
     holdfast-agent &
     await holdfast-agent status
 done
 mkdir deep
 (cd deep; holdfast-agent stop web 2>&1 | grep -x 'stack /blog')
-fails holdfast-agent status
+fails 1 holdfast-agent status
 (cd /shop; holdfast-agent status)
 holdfast-agent restart web | grep -x 'web is ready'
 holdfast-agent status | grep -E '^build +done +[0-9:]{8} '
-fails holdfast-agent engine park web 2>error
+fails 1 holdfast-agent engine park web 2>error
 grep "use 'stop'" error
 # A program with ends-stack is only a job if the run has not included it.
-fails holdfast-agent run tests 2>error
+fails 1 holdfast-agent run tests 2>error
 grep 'start tests' error
-fails holdfast-agent start tests 2>error
+fails 1 holdfast-agent start tests 2>error
 grep 'tests has failed: .*status 7' error
 [ $(seq 100 | xargs -P 100 -I {} holdfast-agent status 2>&1 | grep -cE '^web +ready +[0-9:]+ +[0-9]+ +0') = 100 ]
 holdfast-agent logs mail | grep 'mail: sending'
 holdfast-agent logs mail | grep 'holdfast-agent: mail is ready'
-fails holdfast-agent logs nothing
+fails 1 holdfast-agent logs nothing
 
 holdfast-agent start seed
 holdfast-agent start seed | grep -x 'seed is done'
@@ -40,11 +40,11 @@ sed -i 's/server, 999/server, 998/' holdfast.yaml
 holdfast-agent reload | grep -x 'restarted web'
 [ $(wc -l <seeded) = 2 ]
 touch broken
-fails holdfast-agent start seed
+fails 1 holdfast-agent start seed
 holdfast-agent why seed | grep 'only on request'
-fails holdfast-agent restart mail
+fails 1 holdfast-agent restart mail
 echo 'new: {command: sleep 999, neds: web}' >>holdfast.yaml
-fails holdfast-agent reload 2>error
+fails 1 holdfast-agent reload 2>error
 grep '/blog/holdfast.yaml:7: new: .*needs' error
 kill $(jobs -p)
 wait
@@ -63,5 +63,5 @@ echo 'release: {command: migrate, environment: {PATH: "bin:$PATH"}}' >>holdfast.
 mkdir inner; cd inner
 echo 'job: {command: exit 0, ends-stack: true}' >Procfile
 holdfast-agent --file Procfile
-fails holdfast-agent status 2>error
+fails 1 holdfast-agent status 2>error
 grep '/broken/inner is not running' error

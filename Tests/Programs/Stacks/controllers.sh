@@ -11,7 +11,7 @@ END
 done
 systemctl start holdfastd@1
 await 'show StatusText | grep "needs all controllers"'
-fails holdfastd health --config 1/holdfastd.json
+fails 1 holdfastd health --config 1/holdfastd.json
 systemctl start holdfastd@2 holdfastd@3
 for n in 1 2 3; do await holdfastd health --config $n/holdfastd.json; done
 holdfast lease claim db --holder a --for 1h

@@ -11,8 +11,8 @@ await 'grep "postgres failed.*status 137" log'
 started web 2; started queue 1; started migration 1
 curl -X POST 127.0.0.1:8000
 await 'curl 127.0.0.1:8000 | grep "1 of 1"'
-fails engine signal migration HUP
-fails engine signal web NOTHING
+fails 1 engine signal migration HUP
+fails 1 engine signal web NOTHING
 pkill -x holdfast-agent
 wait $!
 grep -oE '(web|queue|postgres) stopped' log | tail -n 1 | grep postgres

@@ -1,5 +1,5 @@
 # The service takes its stack as a whole, an essential program delays the start unless it is parked, and a batch is no failure.
-fails systemctl start holdfast-agent
+fails 1 systemctl start holdfast-agent
 [ $(show ExecMainStatus holdfast-agent) = 78 ]
 program a 'exec sleep 999'
 program b 'exit 1' '"essential": true'
@@ -12,7 +12,7 @@ holdfast-agent reload
 await systemctl is-active holdfast-agent
 
 program a 'exec sleep 999' '"needs": ["b"], "essential": true'
-fails holdfast-agent reload
+fails 1 holdfast-agent reload
 started a 1
 program b 'exec sleep 999'
 cp /etc/holdfast-agent/{a.holdfast.yaml,holdfast.yml}
@@ -25,5 +25,5 @@ logged 'batch is ready' GENERATION=3 ATTEMPT=1
 holdfast-agent stop b
 systemctl restart holdfast-agent
 holdfast-agent status | grep 'not healthy.*b: stopped on request'
-fails holdfast-agent stop 2>error
+fails 1 holdfast-agent stop 2>error
 grep systemctl error

@@ -35,7 +35,7 @@ touch end
 await "grep '| 50% done' screen"
 holdfast-agent stop
 wait $!
-fails grep -e failed -e engine -e worker screen
+fails 1 grep -e failed -e engine -e worker screen
 rm go end
 holdfast-agent >lines &
 await "holdfast-agent logs ask | grep 'ask: Delete? '"

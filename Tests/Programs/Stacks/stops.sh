@@ -6,18 +6,18 @@ daemon: {command: setsid -f sleep 999, manual: true}
 END
 holdfast-agent 2>log &
 await 'rm stubborn'; await 'rm broken'
-fails holdfast-agent stop stubborn 2>error
+fails 1 holdfast-agent stop stubborn 2>error
 grep 'stubborn did not stop cleanly: it was killed.*stop-timeout.*signal-all' error
 grep 'broken did not stop cleanly: .*status 3' error
-fails holdfast-agent start daemon 2>error
+fails 1 holdfast-agent start daemon 2>error
 grep 'left sleep in the background.*foreground' error
 holdfast-agent start stubborn
 await 'rm stubborn'
-fails holdfast-agent stop 2>error
+fails 1 holdfast-agent stop 2>error
 grep 'stubborn did not stop cleanly: it was killed' error
 exits 1 wait $!
 [ $(grep -c 'stubborn.*was killed' log) = 2 ]
-fails grep Another log
+fails 1 grep Another log
 
 sed -i 's/stop-timeout: 2s/stop-timeout: 1h/' holdfast.yaml
 holdfast-agent run stubborn 2>log &
