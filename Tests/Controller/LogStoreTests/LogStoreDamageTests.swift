@@ -140,11 +140,15 @@ import Testing
         try store.close()
     }
 
-    @Test("a log without permissions is rejected", .enabled(if: geteuid() != 0))
-    func permission() throws {
-        let log = try TemporaryLog()
-        try log.create()
-        chmod(log.path, 0)
-        #expect(code { _ = try log.open() } == .permission)
+    @Test("a log without permissions is rejected")
+    func permission() async {
+        // Root ignores permissions, so a child process runs this test as the user nobody.
+        await #expect(processExitsWith: .success) {
+            try #require(geteuid() != 0 || setuid(65_534) == 0)
+            let log = try TemporaryLog()
+            try log.create()
+            chmod(log.path, 0)
+            #expect(code { _ = try log.open() } == .permission)
+        }
     }
 }
