@@ -177,7 +177,6 @@ package struct LeaseBatch: Hashable, Sendable {
     /// Version 9 adds `LeaseCommand.rotateToken`. From version 9 on, a pin protects a lease that was granted to a candidate only after the candidate has claimed or extended the lease.
     package var version: UInt8
 
-    /// - Parameter version: the lowest version to use. The batch gets a higher version if a command needs it, for example a command that a follower with a newer release has forwarded.
     package init(
         clock: GlobalTime,
         date: UInt64 = 0,
@@ -185,8 +184,7 @@ package struct LeaseBatch: Hashable, Sendable {
         operations: [LeaseOperation],
         version: UInt8 = FormatVersion.logEntry
     ) {
-        let rotatesToken = operations.contains { if case .rotateToken = $0.command { true } else { false } }
-        self.version = rotatesToken ? max(version, 9) : version
+        self.version = version
         self.clock = clock
         self.date = date
         self.durationPercent = durationPercent

@@ -10,12 +10,12 @@
 /// `StoredFormatTests` reads stored log entries and snapshots. Keep these bytes when you change a format, and add bytes of the new version.
 package enum FormatVersion {
     /// Lease operations in the payload of a Raft log entry.
-    package static let logEntry: UInt8 = 8
+    package static let logEntry: UInt8 = 9
     /// The versions that this release applies; see `LeaseBatch.version`.
     package static let readableLogEntries: ClosedRange<UInt8> = 8...9
     /// A snapshot of the replicated lease state.
-    package static let leaseSnapshot: UInt8 = 7
-    /// The versions that this release reads; see `LeaseState.snapshotVersion`.
+    package static let leaseSnapshot: UInt8 = 8
+    /// The versions of snapshots that this release reads.
     package static let readableLeaseSnapshots: ClosedRange<UInt8> = 7...8
     /// A Raft message between two controllers.
     package static let raftMessage: UInt8 = 1
@@ -25,5 +25,5 @@ package enum FormatVersion {
     package static let clusterConfiguration: UInt8 = 2
     /// The versions of the protocol between controllers that this release supports. Two controllers need one in common.
     /// Version 5 has the same messages as 4, and promises that the controller applies log entries of version 9.
-    package static let peerProtocols: ClosedRange<UInt16> = 4...5
+    package static let peerProtocols: ClosedRange<UInt16> = 5...5
 }

@@ -73,9 +73,10 @@ import Testing
     @Test(
         "a controller of another cluster, with another id, with a wrong address or without a common version is rejected",
         arguments: [
-            ("other", 2, 1, 4...4, "belongs to cluster other"),
-            (nil, 3, 1, 4...4, "certificate names controller 2 and the hello controller 3"),
-            (nil, 2, 3, 4...4, "tried to connect to controller 3"),
+            ("other", 2, 1, 4...5, "belongs to cluster other"),
+            (nil, 3, 1, 4...5, "certificate names controller 2 and the hello controller 3"),
+            (nil, 2, 3, 4...5, "tried to connect to controller 3"),
+            (nil, 2, 1, 4...4, "versions 4 to 4"),
             (nil, 2, 1, 8...9, "versions 8 to 9"),
         ] as [(String?, UInt64, UInt64, ClosedRange<UInt16>, String)]
     )

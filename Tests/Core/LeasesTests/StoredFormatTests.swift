@@ -36,7 +36,8 @@ import Testing
         durationPercent: 150,
         operations: zip(1..., CodecTests.commands).map {
             LeaseOperation(id: OperationID(high: 1, low: $0), notAfter: at(5_000), command: $1)
-        }
+        },
+        version: 8
     )
 
     @Test("a stored log entry can be read")
@@ -96,14 +97,11 @@ import Testing
         #expect(throws: LeaseCodecError.self) { try LeaseBatch(decoding: entry) }
     }
 
-    @Test("a state keeps the old format until it contains something new, and the new format from then on")
-    func snapshotVersions() throws {
-        var state = try LeaseState(decoding: Self.bytes(Self.snapshot))
-        _ = state.apply(LeaseBatch(clock: at(1_000), operations: [], version: 9))
-        #expect(state.encodedSnapshot() == Self.bytes(Self.snapshot))
-        _ = state.apply(Self.newBatch)
-        _ = state.apply(LeaseBatch(clock: at(100_000), operations: [], version: 8))
-        #expect(try state.count == 0 && LeaseState(decoding: state.encodedSnapshot()).snapshotVersion == 8)
+    @Test("this release writes entries of version 9 and snapshots of version 8, also for a state from an older snapshot")
+    func writtenVersions() throws {
+        let snapshot = try LeaseState(decoding: Self.bytes(Self.snapshot)).encodedSnapshot()
+        #expect(snapshot.starts(with: Array("HFLS".utf8) + [8]))
+        #expect(LeaseBatch(clock: .zero, operations: []).version == 9)
     }
 
     private static func bytes(_ hexadecimal: String) -> [UInt8] {

@@ -451,60 +451,6 @@ extension TestCluster {
     }
 
     @Test(
-        "a cluster from join tokens refuses an unused one after the upgrade, and replaces a disk with the secret",
-        .enabled(if: Self.previous != nil, "run make test-upgrade")
-    )
-    func upgradeFromJoinTokens() async throws {
-        let previous = try #require(Self.previous)
-        guard try await run(previous, ["--version"]).output.hasPrefix("0.8.") else { return }
-        let cluster = try TestCluster(size: 1, start: false)
-        try await cluster.bootstrapAgain(with: previous)
-        try cluster.start(1, executable: previous)
-        func oldCommand(_ arguments: String...) async throws -> String {
-            let command = previous.deletingLastPathComponent().appending(path: "holdfast")
-            let result = try await run(command, arguments, environment: ["HOLDFAST_CONFIG": cluster.clientFile])
-            try #require(result.status == 0, "\(result.errors)")
-            return result.output.trimmingCharacters(in: .newlines)
-        }
-        try await cluster.whileHolding {
-            for id in [2, 3] as [UInt64] {
-                let addresses = try TestCluster.newAddresses()
-                let token = try await oldCommand("cluster", "add", addresses)
-                _ = try await oldCommand("cluster", "join", token, "--directory", "\(cluster.directory)/\(id)")
-                cluster.controllers.append(ClusterController(id: id, addresses: addresses[...]))
-                try cluster.useLongTimeouts(id)
-                try cluster.start(id, executable: previous)
-            }
-            try await cluster.waitForVoters([1, 2, 3])
-            let unused = try await oldCommand("cluster", "add", TestCluster.newAddresses())
-            for id in 1...3 as ClosedRange<UInt64> {
-                try await cluster.succeed("cluster", "can-stop", "\(id)")
-                #expect(try await cluster.terminate(id) == 0)
-                try cluster.start(id)
-            }
-            try await cluster.succeed("cluster", "can-stop", "2")
-            let joining = try LeaseClient(
-                JSONDecoder().decode(ClientConfiguration.self, from: #require(Data(base64Encoded: unused)))
-            )
-            let error = await #expect(throws: LeaseClientError.self) { try await joining.connection() }
-            #expect(error?.code == .unauthorized)
-            await joining.close()
-            try await cluster.succeed("cluster", "remove", "4")
-
-            try cluster.configure(1, ["limits": ["failed-logins": 3]])
-            cluster.reload(1)
-            try await cluster.waitForLog(of: 1, "failed-logins was removed")
-
-            try await cluster.kill9(2)
-            try await cluster.startEmpty(5, at: cluster.controllers[1], secretOf: 3, executable: previous)
-            try await cluster.waitForLog(of: 5, "upgrade it")
-            try await cluster.kill9(5)
-            try await cluster.add(5, inPlaceOf: 2)
-            try await cluster.waitForVoters([1, 3, 5])
-        }
-    }
-
-    @Test(
         "a cluster at its limit of bytes keeps its leases through restarts, a new member and a restore, and old cursors give a gap"
     )
     func fullState() async throws {

@@ -18,8 +18,8 @@ extension LeaseState {
             guard Self.snapshotChecksum(of: bytes[..<body]) == UInt64(littleEndian: checksum) else {
                 throw LeaseCodecError(.damaged, field: "checksum", offset: body)
             }
-            var reader = SnapshotReader(bytes: bytesReader)
-            return try reader.state(version: version)
+            var reader = SnapshotReader(bytes: bytesReader, version: version)
+            return try reader.state()
         }
     }
 }
@@ -30,15 +30,15 @@ private struct SnapshotReader {
     static let checksumBytes = 8
 
     var bytes: ByteReader
+    let version: UInt8
     /// The slots of the sessions that contain leases. The key is the session's token.
     var sessions: [UInt64: Int] = [:]
     /// The pairs of namespace and model in the snapshot, as keys with an empty name. `isUsed` becomes true when a lease
     /// or a pin with this pair is read.
     var groups: [(key: LeaseKey, isUsed: Bool)] = []
 
-    mutating func state(version: UInt8) throws(LeaseCodecError) -> LeaseState {
+    mutating func state() throws(LeaseCodecError) -> LeaseState {
         var state = LeaseState()
-        state.snapshotVersion = version
         state.globalTime = GlobalTime(milliseconds: try self.bytes.varint("global time"))
         state.lastToken = FencingToken(try self.bytes.varint("last token", atMost: FencingToken.largest))
         state.table.advance(to: state.globalTime.milliseconds)
@@ -50,7 +50,7 @@ private struct SnapshotReader {
         try self.readResults(&state)
         try self.readHistory(&state)
         try self.readAccounts(&state)
-        if version >= 8 { try self.readOldTokens(&state) }
+        if self.version >= 8 { try self.readOldTokens(&state) }
         state.cursorBase = try self.bytes.varint("cursor base", atMost: 1 << 63)
         state.salt = try self.bytes.word("salt")
         try self.bytes.finish("snapshot")
@@ -81,7 +81,7 @@ private struct SnapshotReader {
             let token = try self.bytes.varint("token", atMost: state.lastToken.rawValue)
             let end = try self.bytes.varint("end", atMost: max(latest.milliseconds, state.lastToken.rawValue))
             let flags = try self.bytes.byte("flags")
-            guard flags <= SnapshotFlags.all(inVersion: state.snapshotVersion) else {
+            guard flags <= SnapshotFlags.all(inVersion: self.version) else {
                 throw self.bytes.error(.unknownTag, "flags")
             }
             var new = LeaseTable.NewLease(token: token, end: .time(end))

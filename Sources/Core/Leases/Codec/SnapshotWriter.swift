@@ -66,14 +66,14 @@ extension LeaseState {
             count: Self.snapshotMagic.utf8CodeUnitCount
         )
         bytes.append(contentsOf: magic)
-        bytes.append(self.snapshotVersion)
+        bytes.append(FormatVersion.leaseSnapshot)
         bytes.append(varint: self.globalTime.milliseconds)
         bytes.append(varint: self.lastToken.rawValue)
         self.table.encode(into: &bytes)
         self.results.encode(into: &bytes)
         self.history.encode(into: &bytes)
         self.accounts.encode(into: &bytes)
-        if self.snapshotVersion >= 8 { self.accounts.encodeOldTokens(into: &bytes) }
+        self.accounts.encodeOldTokens(into: &bytes)
         bytes.append(varint: self.cursorBase)
         bytes.append(word: self.salt)
         bytes.append(word: Self.snapshotChecksum(of: bytes[...]))

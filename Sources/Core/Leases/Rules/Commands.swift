@@ -48,7 +48,6 @@ extension LeaseState {
                 $0.accounts[name] = account
                 $0.oldTokens[name] = old
             }
-            if outcome.kind == .accountChanged { self.snapshotVersion = 8 }
         case .changeModel(let name, let model, let version):
             outcome = self.changeAccounts(operation.command, basedOn: version) { $0.models[name] = model }
         }

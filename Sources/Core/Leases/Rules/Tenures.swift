@@ -35,7 +35,6 @@ extension LeaseState {
             isConfirmed: isConfirmed
         )
         self.table.insert(key, holder: holder, lease)
-        if !isConfirmed { self.snapshotVersion = 8 }
         self.events.append(.claimed(key, holder: holder, token: self.lastToken))
     }
 

@@ -20,8 +20,6 @@ package struct LeaseState: Sendable {
     package internal(set) var cursorBase: UInt64 = 0
     /// A secret, so that a client cannot compute the id under which an operation of another model is stored.
     var salt: UInt64 = 0
-    /// The format version of this state's snapshots. It changes permanently to 8 when the state first contains an unconfirmed grant or an old token.
-    var snapshotVersion = FormatVersion.leaseSnapshot
     /// Whether the log entry that is being applied marks grants to candidates as unconfirmed; see `LeaseTable.unconfirmed`.
     var grantsNeedConfirmation = false
     /// The events of the log entry that is being applied. Empty between entries.
