@@ -39,7 +39,8 @@ struct NewTokenOptions: ParsableArguments {
     /// Gives the account a new token, and prints or saves the token.
     ///
     /// - Parameter declaration: the account to add, without its token. Nil to replace the token of an existing account.
-    func setToken(adding declaration: NewAccount? = nil) async throws -> Int32 {
+    /// - Parameter keepOld: how long the replaced token stays valid, in milliseconds.
+    func setToken(adding declaration: NewAccount? = nil, keepOld: UInt64? = nil) async throws -> Int32 {
         let own = try ClientConfiguration.loadFromEnvironment()
         let saved = self.save.flatMap { try? ClientConfiguration.load(path: $0) }
         if let path = self.save, FileManager.default.fileExists(atPath: path), !Self.isEmptyAndPrivate(path) {
@@ -61,7 +62,8 @@ struct NewTokenOptions: ParsableArguments {
             ?? (0..<64).map { _ in String(Int.random(in: 0..<16), radix: 16) }.joined()
         func send(_ token: String, as configuration: ClientConfiguration) async throws -> AccountDescription {
             guard var declaration else {
-                return try await call(API.rotateToken, NewToken(name: self.name, token: token), as: configuration)
+                let request = NewToken(name: self.name, token: token, keepOldMilliseconds: keepOld)
+                return try await call(API.rotateToken, request, as: configuration)
             }
             declaration.token = token.isEmpty && self.tokenFile == nil ? nil : token
             return try await call(API.addAccount, declaration, as: configuration)
@@ -253,12 +255,26 @@ struct RotateToken: ClusterCommand {
         commandName: "rotate",
         abstract: "Replace the token of an account, and print the new one.",
         discussion:
-            "Clients with the old token are disconnected. Their leases last until their granted time has passed."
+            "Clients with the old token are disconnected at once, or after --keep-old-for. Their leases last until their granted time has passed."
     )
 
     @OptionGroup var options: NewTokenOptions
 
-    func execute() async throws -> Int32 { try await self.options.setToken() }
+    @Option(
+        help: "Keep the old token valid for this time, so that clients can get the new one, for example 10m. At most 30 days.",
+        transform: DurationArgument.parse
+    )
+    var keepOldFor: DurationArgument?
+
+    private var keepOld: UInt64? { self.keepOldFor.map { UInt64(clamping: $0.milliseconds) } }
+
+    func validate() throws {
+        guard (1...NewToken.longestKeepOld).contains(self.keepOld ?? 1) else {
+            throw ValidationError("--keep-old-for must be 1ms to 720h")
+        }
+    }
+
+    func execute() async throws -> Int32 { try await self.options.setToken(keepOld: self.keepOld) }
 }
 
 struct RemoveAccount: ClusterCommand {

@@ -24,10 +24,21 @@ package struct NewAccount: Codable, Sendable, Hashable {
 package struct NewToken: Codable, Sendable, Hashable {
     package var name: String
     package var token: String
+    /// How long the current token stays valid. Nil ends it at once.
+    package var keepOldMilliseconds: UInt64?
 
-    package init(name: String, token: String) {
+    /// The largest value of `keepOldMilliseconds`, which is 30 days.
+    package static let longestKeepOld: UInt64 = 30 * 86_400_000
+
+    private enum CodingKeys: String, CodingKey {
+        case name, token
+        case keepOldMilliseconds = "keep-old-ms"
+    }
+
+    package init(name: String, token: String, keepOldMilliseconds: UInt64?) {
         self.name = name
         self.token = token
+        self.keepOldMilliseconds = keepOldMilliseconds
     }
 }
 

@@ -77,12 +77,12 @@ import Testing
         let list = (1...3).map { ClusterController(id: $0, addresses: "host\($0):1") }
         let own = try #require(self.answer(.empty, at: 0, in: list))
         var leader = try #require(self.answer(.leader, at: 1, in: list))
-        leader.protocols = 9...9
-        let step = Enrolment.step(of: own, hasBackup: false, answers: [leader.address: leader], problems: [:])
-        #expect("\(step)".contains("upgrade the older"))
-        leader.protocols = nil
-        let unverified = Enrolment.step(of: own, hasBackup: false, answers: [leader.address: leader], problems: [:])
-        #expect("\(unverified)".contains("does not lead to this controller"))
+        // Release 0.8 announces no protocols.
+        for protocols in [9...9, nil] as [ClosedRange<UInt16>?] {
+            leader.protocols = protocols
+            let step = Enrolment.step(of: own, hasBackup: false, answers: [leader.address: leader], problems: [:])
+            #expect("\(step)".contains("upgrade the older"))
+        }
     }
 
     @Test("each founding gets a new cluster id, and the certificate of a member does not prove the secret")

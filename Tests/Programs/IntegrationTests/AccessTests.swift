@@ -9,6 +9,35 @@ import Testing
 @Suite(.timeLimit(.minutes(10))) struct AccessTests {
     private static let tools = Project.root.path + "/.build-tools"
 
+    @Test("a rotation can keep one old token, until its time ends or until a plain rotation")
+    func oldToken() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                works() { HOLDFAST_CONFIG=$1.json holdfast lease list; }
+                holdfast account add app --role user --save app.json
+                cp app.json first.json
+                printf %064d 7 >token
+                for time in 0s 720h1ms; do fails 64 holdfast account rotate app --keep-old-for $time; done
+                holdfast account rotate app --keep-old-for 720h --token-file token --save app.json
+                holdfast account rotate app --keep-old-for 720h --token-file token | grep unchanged
+                grep 'rotate the token of user-app (user), and to keep the old one for 2592000000 ms' 1/log
+                fails 1 holdfast account rotate app --keep-old-for 1h --save app.json 2>errors
+                grep 'is still valid' errors
+                works first
+                works app
+
+                holdfast account rotate app --token-file token
+                fails 1 works first
+                cp app.json second.json
+                holdfast account rotate app --keep-old-for 100ms --save app.json
+                await '! works second'
+                works app
+                """
+            )
+        }
+    }
+
     @Test("a revoked token ends its connections on all controllers, and stays revoked after a restart without a leader")
     func accounts() async throws {
         try await Shell.with(size: 3) { shell in
@@ -79,7 +108,7 @@ import Testing
                 await '[ $(cat ?/log | grep -c "connected to another controller") -ge 12 ]'
                 await holdfast lease claim other --holder b
                 HOLDFAST_CONFIG=old.json holdfast status | grep 'clocks of both hosts'
-                fails 1 curl --insecure --cert stolen/controller.pem --key stolen/controller.key https://\(shell.cluster.controllers[1].address)/metrics
+                fails 56 curl --insecure --cert stolen/controller.pem --key stolen/controller.key https://\(shell.cluster.controllers[1].address)/metrics
                 await grep "'check the clocks'" 2/log
                 echo garbage >2/data/identity/controller.pem
                 await grep identity-invalid 2/log
@@ -154,7 +183,7 @@ import Testing
             let get = "curl --silent --fail --cacert authority/ca.pem"
             try await shell.expect(
                 """
-                fails 1 \(get) https://\(main)/metrics
+                fails 22 \(get) https://\(main)/metrics
                 \(get) --cert 1/data/identity/controller.pem --key 1/data/identity/controller.key https://\(main)/metrics >page
                 PATH=$PATH:\(Self.tools)/usr/bin promtool check metrics <page
                 """
@@ -162,7 +191,7 @@ import Testing
             try await shell.cluster.kill9(1)
             try shell.cluster.configure(1, ["metrics-listen": own, "metrics-public": true])
             try shell.cluster.start(1)
-            try await shell.expect("await \(get) https://\(own)/metrics; fails 1 \(get) https://\(main)/metrics")
+            try await shell.expect("await \(get) https://\(own)/metrics; fails 22 \(get) https://\(main)/metrics")
         }
     }
 

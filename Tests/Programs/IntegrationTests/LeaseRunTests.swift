@@ -430,6 +430,25 @@ import Testing
         }
     }
 
+    @Test("guarantee 4: a standby that cannot confirm its grant does not keep a pinned lease")
+    func deadStandby() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                holdfast lease claim db --holder first --for 1h
+                holdfast lease pin db
+                holdfast lease run db --holder dead -- true &
+                trap "kill -KILL $!" EXIT
+                await 'holdfast lease check db | grep waiting'
+                kill -STOP $!
+                holdfast lease revoke db --holder first
+                holdfast lease history db | grep dead
+                await holdfast lease claim db --holder next
+                """
+            )
+        }
+    }
+
     @Test(
         "a command whose probe fails or hangs is stopped, and its lease is released",
         arguments: ["false", "work probe"]

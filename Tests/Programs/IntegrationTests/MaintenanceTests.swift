@@ -27,8 +27,7 @@ extension TestCluster {
         _ id: UInt64,
         at entry: ClusterController,
         secretOf member: UInt64,
-        settings: [String: Any] = [:],
-        executable: URL = program("holdfastd")
+        settings: [String: Any] = [:]
     ) async throws {
         let folder = URL(filePath: "\(self.directory)/\(id)")
         let secret = try await run(
@@ -43,7 +42,7 @@ extension TestCluster {
         try self.configure(id, ["controllers": list, "address": entry.address, "cluster-secret": "secret.json"])
         try self.configure(id, settings)
         try self.useLongTimeouts(id)
-        try self.start(id, executable: executable)
+        try self.start(id)
     }
 
     /// Lets a controller join, by default at a new address. The cluster must give it this id.
@@ -430,8 +429,8 @@ extension TestCluster {
     private static let previous = ProcessInfo.processInfo.environment["HOLDFAST_PREVIOUS"].map { URL(filePath: $0) }
 
     @Test(
-        "three controllers are upgraded and downgraded in turn, while leases stay held",
-        .enabled(if: Self.previous != nil, "run make test-upgrade")
+        "three controllers are upgraded and downgraded in turn, while leases, a pin and an old token stay valid",
+        .enabled(if: Self.previous != nil, "run make test ONLY=upgrade")
     )
     func upgrade() async throws {
         let previous = try #require(Self.previous)
@@ -439,12 +438,27 @@ extension TestCluster {
         try await cluster.bootstrapAgain(with: previous)
         for id in 1...3 as ClosedRange<UInt64> { try cluster.start(id, executable: previous) }
         try await cluster.whileHolding {
-            for executable in [program("holdfastd"), previous, program("holdfastd")] {
+            func restartAll(with executable: URL) async throws {
                 for id in 1...3 as ClosedRange<UInt64> {
                     // Unlike a stop, a crash leaves the log's WAL for the other release to read.
                     if id == 2 { try await cluster.kill9(id) } else { #expect(try await cluster.terminate(id) == 0) }
                     try cluster.start(id, executable: executable)
                     try await cluster.waitForVoters([1, 2, 3])
+                }
+            }
+            let files = ["old", "new"].map { "\(cluster.directory)/\($0).json" }
+            try await cluster.succeed("account", "add", "app", "--role", "user", "--save", files[0])
+            try await cluster.succeed("lease", "pin", "pinned")
+            try await cluster.succeed("lease", "claim", "pinned", "--holder", "gone", "--for", "1s")
+            try await restartAll(with: program("holdfastd"))
+            try await cluster.succeed("account", "rotate", "app", "--keep-old-for", "1h", "--save", files[1])
+
+            for executable in [previous, program("holdfastd")] {
+                try await restartAll(with: executable)
+                for file in files {
+                    let client = try LeaseClient(.load(path: file))
+                    #expect(try await client.check("pinned").holder == "gone")
+                    await client.close()
                 }
             }
         }

@@ -56,10 +56,17 @@ extension Facade {
             },
             .task(API.rotateToken) { call, request async throws(RPCFailure) in
                 let hash = try Accounts.hash(ofToken: request.token)
-                return try await call.changeAccount("rotate the token of") { accounts throws(RPCFailure) in
-                    var account = try accounts.account(named: request.name)
-                    account.tokenHash = hash
-                    return (account.name, account)
+                guard (1...NewToken.longestKeepOld).contains(request.keepOldMilliseconds ?? 1) else {
+                    throw .notValid("\"keep-old-ms\" must be 1 to \(NewToken.longestKeepOld)")
+                }
+                return try await call.changeRecord(\.changed) { accounts throws(RPCFailure) in
+                    let account = try accounts.account(named: request.name)
+                    let kept = request.keepOldMilliseconds.map { ", and to keep the old one for \($0) ms" } ?? ""
+                    return FacadeCall.RecordChange(
+                        command: try accounts.rotation(of: account, to: hash, keepingOldFor: request.keepOldMilliseconds),
+                        action: "rotate the token of \(account.name)\(accounts.rights(of: account))\(kept)",
+                        response: accounts.describe(account)
+                    )
                 }
             },
             .task(API.removeAccount) { call, request async throws(RPCFailure) in
@@ -97,11 +104,9 @@ extension FacadeCall {
     {
         try await self.changeRecord(\.changed) { accounts throws(RPCFailure) in
             let (name, new) = try change(accounts)
-            let models =
-                new?.models ?? [0] == [0] ? "" : " of \(accounts.models(of: new).map(\.name).joined(separator: ", "))"
             return RecordChange(
                 command: accounts.byName[name] == new ? nil : accounts.command(settingAccount: name, to: new),
-                action: "\(verb) \(name)\(new.map { " (\($0.role.rawValue)\(models))" } ?? "")",
+                action: "\(verb) \(name)\(new.map(accounts.rights) ?? "")",
                 response: new.map(accounts.describe) ?? AccountDescription(account: name)
             )
         }
@@ -150,6 +155,39 @@ extension FacadeCall {
 }
 
 extension Accounts {
+    /// Returns the command that gives an account the token with this hash, or nil if there is nothing to change.
+    ///
+    /// - Parameter milliseconds: how long the current token stays valid. Nil ends all other tokens at once.
+    fileprivate func rotation(of account: APIAccount, to hash: String, keepingOldFor milliseconds: UInt64?) throws(RPCFailure) -> LeaseCommand? {
+        let hasOldToken = account.validHashes.count > 1
+        func keepingCurrentToken(for milliseconds: UInt64) -> LeaseCommand {
+            let stored = StoredAccount.active(account.role, tokenHash: hash, models: account.models)
+            return .rotateToken(account.name, to: stored, oldHash: account.tokenHash, milliseconds: milliseconds, version: self.table.version)
+        }
+        guard hash != account.tokenHash else {
+            // The account already has this token. The call changes something only if it ends an old token that is still valid.
+            return hasOldToken && milliseconds == nil ? keepingCurrentToken(for: 0) : nil
+        }
+        guard let milliseconds else {
+            var changed = account
+            changed.tokenHash = hash
+            return self.command(settingAccount: account.name, to: changed)
+        }
+        // An account has at most one old token. Replacing that token would disconnect the clients that still use it.
+        guard !hasOldToken else {
+            throw .notValid(
+                "the previous token of \(account.name) is still valid: wait for its end, or rotate without keeping the old token"
+            )
+        }
+        return keepingCurrentToken(for: milliseconds)
+    }
+
+    /// Describes the role and the models of an account for the audit log.
+    fileprivate func rights(of account: APIAccount) -> String {
+        let models = account.models == [0] ? "" : " of \(self.models(of: account).map(\.name).joined(separator: ", "))"
+        return " (\(account.role.rawValue)\(models))"
+    }
+
     fileprivate func describe(_ account: APIAccount) -> AccountDescription {
         let models = account.role == .admin ? nil : self.models(of: account).map(ModelDescription.init)
         return AccountDescription(account: account.name, role: account.role.rawValue, models: models)
