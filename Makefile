@@ -2,13 +2,13 @@
 
 # The targets and scripts rely on the products and folders of this build system, which is not the default of every Swift.
 export SWIFT_BUILD_SYSTEM := --build-system native
-SWIFT_BUILD := swift build $(SWIFT_BUILD_SYSTEM)
-SWIFT_TEST := swift test $(SWIFT_BUILD_SYSTEM)
-SWIFT_RELEASE := $(SWIFT_BUILD) -c release
+SWIFT_BUILD := Scripts/debug-build $(SWIFT_BUILD_SYSTEM)
+SWIFT_RELEASE := swift build $(SWIFT_BUILD_SYSTEM) -c release
+SWIFT_TEST := swift test $(SWIFT_BUILD_SYSTEM) --skip-build
+# The folders of Tests/ whose tests the package contains; see Package.swift.
+export HOLDFAST_TESTS := $(filter-out Load,$(notdir $(wildcard Tests/*)))
 # SwiftPM can build only one target in a call. This target depends on the three programs that we ship.
 PROGRAMS := --target HoldfastClusterPrograms
-# Builds the tests in some folders of Tests/, and only the modules that they need.
-build_tests = HOLDFAST_TESTS='$(1)' $(SWIFT_BUILD) --product holdfastPackageTests
 RUN_BUILD := $(if $(filter-out 0,$(RELEASE)),release,debug)
 SEEDS ?= 300
 EXAMPLES ?= all
@@ -61,7 +61,7 @@ else
 run: setup
 	@[ $(RUN_BUILD) = release ] || echo "Using the debug build, which 'make test' shares. For measurements, use 'make run RELEASE=1'."
 	@[ -x .build/$(RUN_BUILD)/holdfastd ] || echo "The first build takes several minutes. Later starts take seconds."
-	$(SWIFT_BUILD) -c $(RUN_BUILD) $(PROGRAMS)
+	$(if $(filter release,$(RUN_BUILD)),$(SWIFT_RELEASE),$(SWIFT_BUILD)) $(PROGRAMS)
 	@Scripts/run-cluster $(RUN_BUILD)
 
 build: setup
@@ -96,7 +96,7 @@ plugin-sdk: build
 	@Scripts/plugin-sdk --build .build/release --output plugin-sdk
 
 simulate: build-tests
-	nice -n 19 $(SWIFT_TEST) --skip-build --filter '$(LONG)'
+	nice -n 19 $(SWIFT_TEST) --filter '$(LONG)'
 	nice -n 19 $(SWIFT_RELEASE) --product holdfast-simulate
 	@nice -n 19 Tests/Simulator/run $(SEEDS)
 
@@ -136,23 +136,23 @@ test-release: setup
 test-optimized: setup
 	HOLDFAST_TESTS=Engine $(SWIFT_RELEASE) --scratch-path .build-optimized -Xswiftc -enable-testing --product HoldfastEngineProcess
 	HOLDFAST_TESTS=Engine $(SWIFT_RELEASE) --scratch-path .build-optimized -Xswiftc -enable-testing --product holdfastPackageTests
-	HOLDFAST_TESTS=Engine $(FEW_AT_ONCE) $(SWIFT_TEST) -c release --scratch-path .build-optimized --skip-build
+	HOLDFAST_TESTS=Engine $(FEW_AT_ONCE) $(SWIFT_TEST) -c release --scratch-path .build-optimized
 
 build-tests: setup
 	$(SWIFT_BUILD) $(PROGRAMS)
-	$(call build_tests,$(filter-out Load,$(notdir $(wildcard Tests/*))))
+	$(SWIFT_BUILD) --product holdfastPackageTests
 
 test-logic: build-tests
-	$(SWIFT_TEST) --skip-build --filter '$(COMPUTING)' --skip '$(LONG)'
+	$(SWIFT_TEST) --filter '$(COMPUTING)' --skip '$(LONG)'
 
 test-compiler-messages: build-tests
 	@Tests/Engine/CompilerMessages/check
 
 test-modules: build-tests
-	$(FEW_AT_ONCE) $(SWIFT_TEST) --skip-build --skip '$(COMPUTING)' --skip '$(PROCESSES)'
+	$(FEW_AT_ONCE) $(SWIFT_TEST) --skip '$(COMPUTING)' --skip '$(PROCESSES)'
 
 test-cluster: build-tests
-	$(SWIFT_TEST) --skip-build --filter '$(CLUSTER)'
+	$(SWIFT_TEST) --filter '$(CLUSTER)'
 
 test-processes: build-tests
 	for program in generate-manual holdfast-shop HoldfastSystemdProcess; do $(SWIFT_BUILD) --product $$program || exit 1; done
@@ -166,18 +166,18 @@ test-processes: build-tests
 	@Scripts/test-setup
 	@Packaging/monitoring/test-alerts
 	@Tests/Programs/JujuClient/install
-	$(SWIFT_TEST) --skip-build --filter '$(SYSTEMD)'
-	$(FEW_AT_ONCE) $(SWIFT_TEST) --skip-build --filter '$(PROCESSES)' --skip '$(CLUSTER)' --skip '$(SYSTEMD)' --skip '$(PACKAGES)'
+	$(SWIFT_TEST) --filter '$(SYSTEMD)'
+	$(FEW_AT_ONCE) $(SWIFT_TEST) --filter '$(PROCESSES)' --skip '$(CLUSTER)' --skip '$(SYSTEMD)' --skip '$(PACKAGES)'
 
 test-packages: build-tests
 	$(SWIFT_BUILD) --product generate-manual
-	$(SWIFT_TEST) --skip-build --filter '$(PACKAGES)'
+	$(SWIFT_TEST) --filter '$(PACKAGES)'
 
 # Compares Debian's daemons under Holdfast and under systemd.
 test-daemons: build-tests
 	@unshare --mount true || { echo "test-daemons needs root"; exit 1; }
 	$(SWIFT_BUILD) --product generate-manual
-	HOLDFAST_DAEMONS=1 $(SWIFT_TEST) --skip-build --filter ServiceComparisonTests/daemon
+	HOLDFAST_DAEMONS=1 $(SWIFT_TEST) --filter ServiceComparisonTests/daemon
 
 # The tests mostly wait for leases, so three files run at a time.
 test-python: build-tests
@@ -195,6 +195,7 @@ test-browser: build-tests
 
 # Builds the benchmarks and all other programs, and tests the load generator.
 test-tools: setup
+	HOLDFAST_TESTS=Load HOLDFAST_BENCHMARKS=1 $(SWIFT_BUILD) --build-tests
 	HOLDFAST_TESTS=Load HOLDFAST_BENCHMARKS=1 $(SWIFT_TEST)
 
 test-sanitized: setup
@@ -211,6 +212,7 @@ docs: setup
 # Checks the manifests in Examples/, and builds and tests their sources as a part of this package; see Package.swift.
 examples: setup
 	for package in Examples/*/Package.swift; do swift package --package-path "$${package%/*}" describe >/dev/null || exit 1; done
+	HOLDFAST_EXAMPLES=$(EXAMPLES) HOLDFAST_TESTS= $(SWIFT_BUILD) --build-tests
 	HOLDFAST_EXAMPLES=$(EXAMPLES) HOLDFAST_TESTS= PATH="$(CURDIR)/.build/debug:$$PATH" $(SWIFT_TEST)
 	WELCOME_PLUGINS_GREETER_NAME=Ada .build/debug/welcome check --show | grep Ada
 	[ $(EXAMPLES) != all ] || Examples/Bookmarks/restarts .build/debug/Bookmarks
@@ -246,15 +248,15 @@ bench-api: build
 
 # Fuzzes each parser of external input for DURATION seconds. ONLY= selects targets.
 fuzz: setup
-	$(SWIFT_BUILD) --scratch-path .build-fuzz --product holdfast-fuzz -Xswiftc -sanitize=fuzzer -Xswiftc -DFUZZING
+	swift build $(SWIFT_BUILD_SYSTEM) --scratch-path .build-fuzz --product holdfast-fuzz -Xswiftc -sanitize=fuzzer -Xswiftc -DFUZZING
 	Tests/Tools/Fuzzing/run $(DURATION) $(ONLY)
 
 endif
 
 # Needs no system library.
 test-engine:
-	$(call build_tests,Engine)
-	$(FEW_AT_ONCE) $(SWIFT_TEST) --skip-build
+	HOLDFAST_TESTS=Engine $(SWIFT_BUILD) --product holdfastPackageTests
+	HOLDFAST_TESTS=Engine $(FEW_AT_ONCE) $(SWIFT_TEST)
 
 lint:
 	swift format lint --strict --recursive $(FORMATTED)
