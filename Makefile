@@ -1,5 +1,22 @@
 # The commands for users and developers. Each command first installs the system packages that it needs. See CONTRIBUTING.md.
 
+define HELP
+make run            start three controllers on this machine; 'make clean-run' deletes their state
+make test           test every module and a real cluster; ONLY=STEP runs one of the steps below
+make test-all       what CI runs: also systemd, Python, the dashboard and the simulator
+make test-release   the slow checks before a release: packages, examples and outside builds
+make faults         inject faults of processes, networks and disks; needs root
+make bench          measure speed; ONLY= engine, failover, overload, peers, juju or api
+make build          build the programs and the load generator for production, in .build/release
+make deb            build the Debian packages, and an archive for other hosts
+make image          build the container image
+make release        build all files of a release with their checksums, in release/
+make docs           build the reference of the libraries; ONLY=screenshots renews the pictures
+make format         format the Swift code
+
+Steps for 'make test ONLY=': $(TEST_STEP_NAMES)
+endef
+
 # The targets and scripts rely on the products and folders of this build system, which is not the default of every Swift.
 export SWIFT_BUILD_SYSTEM := --build-system native
 SWIFT_BUILD := Scripts/debug-build $(SWIFT_BUILD_SYSTEM)
@@ -22,7 +39,7 @@ FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*
 # `swift test` runs all tests in one process. Those that compute for a long time run separately, so that they do not
 # delay tests with sockets.
 COMPUTING := ^(CoreTests|ToolTests)[.]|[.](LogStore|LostData)
-# The long simulations of the queue and of the lease rules, which `make simulate` runs.
+# The long simulations of the queue and of the lease rules, which `make test ONLY=simulate` runs.
 LONG := ^CoreTests[.](QueueLoad|QueueOverload|LeaseProperty|SharedState)Tests
 PROCESSES := ^IntegrationTests[.]
 # The tests with real processes that `make test` runs. `make test-all` also runs the others.
@@ -39,14 +56,32 @@ BROWSER_PYTHON := /usr/bin/python3 -B
 # Runs a command with the Python client and its tools.
 WITH_PYTHON := PYTHONDONTWRITEBYTECODE=1 PATH="$(CURDIR)/.build-tools/python/bin:$(CURDIR)/.build/debug:$$PATH"
 
-NEED_SETUP := build run deb image plugin-sdk docs examples screenshots simulate faults fuzz \
-	test test-all build-tests test-logic test-modules test-cluster test-processes test-python test-browser test-consumer test-release test-packages \
-	test-debian test-containers test-upgrade bench bench-juju bench-api bench-peers test-tools test-daemons test-holders test-sanitized test-optimized test-compiler-messages
+# The steps of the targets above. Each is a target too. ONLY= takes their names without the prefix.
+STEPS := lint test-engine test-logic test-modules test-cluster test-compiler-messages test-processes test-python test-browser \
+	simulate test-holders examples test-packages test-tools test-consumer test-optimized test-daemons test-upgrade test-debian \
+	test-containers test-sanitized fuzz
+TEST_STEP_NAMES := $(STEPS:test-%=%)
+OTHER_STEPS := build-tests bench-parts bench-juju bench-api bench-peers reference screenshots plugin-sdk
+NEED_SETUP := run test test-all test-release faults bench build deb image release docs $(OTHER_STEPS) \
+	$(filter-out lint test-engine,$(STEPS))
 
-.PHONY: setup clean-run lint format test-engine $(NEED_SETUP)
+TEST_STEPS := build-tests test-logic test-modules test-cluster
+# The results of the additional steps depend on the version of Swift, so users do not run them.
+STRICT_STEPS := lint $(TEST_STEPS) test-compiler-messages
+
+# The steps that each target runs.
+find_step = $(or $(filter $(1) test-$(1),$(STEPS)),$(error There is no step '$(1)'. Choose from: $(TEST_STEP_NAMES)))
+steps_of_test = $(if $(ONLY),$(foreach name,$(ONLY),$(call find_step,$(name))),$(if $(filter 1,$(HOLDFAST_STRICT)),$(STRICT_STEPS),$(TEST_STEPS)))
+steps_of_bench = $(or $(filter bench-$(ONLY),$(OTHER_STEPS)),bench-parts)
+steps_of_docs = $(if $(ONLY),$(or $(filter screenshots,$(ONLY)),$(error 'make docs' has only the step screenshots)),reference)
+
+.PHONY: help setup clean-run lint format test-engine $(NEED_SETUP)
+
+help:
+	@:$(info $(HELP))
 
 setup:
-	@Scripts/setup $(MAKECMDGOALS)
+	@Scripts/setup $(MAKECMDGOALS) $(foreach goal,$(MAKECMDGOALS),$(steps_of_$(goal)))
 
 clean-run:
 	rm -rf run
@@ -117,12 +152,8 @@ faults: build
 	Tests/Faults/rolling-restarts
 	Tests/Faults/rolling-restarts --round-trip-ms 300 --seconds 15
 
-TEST_STEPS := build-tests test-logic test-modules test-cluster
-# The results of the additional steps depend on the version of Swift, so users do not run them.
-STRICT_STEPS := lint $(TEST_STEPS) test-compiler-messages
-
 test: setup
-	@Scripts/steps $(if $(filter 1,$(HOLDFAST_STRICT)),$(STRICT_STEPS),$(TEST_STEPS))
+	@Scripts/steps $(steps_of_test)
 
 # The tests for Python and the browser mostly wait, so the simulator uses the idle time.
 test-all: setup
@@ -130,7 +161,7 @@ test-all: setup
 
 # The slow checks of packaging, the tools, the website and outside builds. Run them before a release, and after a change of Package.swift.
 test-release: setup
-	@Scripts/steps build-tests test-packages test-tools docs examples test-consumer test-optimized
+	@Scripts/steps build-tests test-packages test-tools reference examples test-consumer test-optimized
 
 # The optimizer has miscompiled parameter packs, on which the declarations of manifolds rely.
 test-optimized: setup
@@ -205,8 +236,10 @@ test-sanitized: setup
 test-consumer: setup
 	@Scripts/test-consumer
 
+docs: $(if $(filter docs,$(MAKECMDGOALS)),$(steps_of_docs))
+
 # The documentation as a website. See Scripts/docs.
-docs: setup
+reference: setup
 	@Scripts/docs
 
 # Checks the manifests in Examples/, and builds and tests their sources as a part of this package; see Package.swift.
@@ -217,21 +250,23 @@ examples: setup
 	WELCOME_PLUGINS_GREETER_NAME=Ada .build/debug/welcome check --show | grep Ada
 	[ $(EXAMPLES) != all ] || Examples/Bookmarks/restarts .build/debug/Bookmarks
 
+bench: $(steps_of_bench)
+
 # The benchmarks also need the other programs, which are dependencies of their target. Some of them open thousands of
 # connections.
-bench: setup
+bench-parts: setup
 	HOLDFAST_BENCHMARKS=1 $(SWIFT_RELEASE) --product holdfast-benchmarks
 	ulimit -n $$(ulimit -Hn) && .build/release/holdfast-benchmarks measure $(if $(ONLY),--only $(ONLY))
 
 # Runs Juju's published experiments three times, and writes docs/cluster/juju-experiments.md. STEP_SECONDS= sets the time of each step. QUICK=1 runs a
-# short test, and ONLY=library one experiment. Both write run/juju/experiments.md instead.
+# short test, and EXPERIMENT=library one experiment. Both write run/juju/experiments.md instead.
 bench-juju: setup
 	HOLDFAST_BENCHMARKS=1 $(SWIFT_RELEASE) --product holdfast-benchmarks
 	ulimit -n $$(ulimit -Hn) && for run in 1 2 3; do \
 	    .build/release/holdfast-benchmarks juju --output run/juju/$$run.json \
-	        $(if $(STEP_SECONDS),--step-seconds $(STEP_SECONDS)) $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) || exit; \
+	        $(if $(STEP_SECONDS),--step-seconds $(STEP_SECONDS)) $(if $(QUICK),--quick) $(if $(EXPERIMENT),--only $(EXPERIMENT)) || exit; \
 	done
-	Benchmarks/Scripts/load-report run/juju/[123].json --output $(if $(QUICK)$(ONLY),run/juju/experiments.md,docs/cluster/juju-experiments.md)
+	Benchmarks/Scripts/load-report run/juju/[123].json --output $(if $(QUICK)$(EXPERIMENT),run/juju/experiments.md,docs/cluster/juju-experiments.md)
 
 # Compares Holdfast with etcd, in RUNS alternations of about two minutes each. ROWS=locks-1,hand-over,contenders,python selects rows.
 bench-peers: setup
@@ -242,14 +277,14 @@ bench-peers: setup
 screenshots: build
 	HOLDFAST_PROGRAMS=.build/release $(BROWSER_PYTHON) Tests/Controller/Dashboard/screenshots.py
 
-# Measures claims while hostile clients put the highest possible load on the API.
+# Measures claims while hostile clients put the highest possible load on the API. ATTACKS= selects their kinds.
 bench-api: build
-	Benchmarks/Scripts/hostile-clients --seconds $(DURATION) $(ONLY)
+	Benchmarks/Scripts/hostile-clients --seconds $(DURATION) $(ATTACKS)
 
-# Fuzzes each parser of external input for DURATION seconds. ONLY= selects targets.
+# Fuzzes each parser of external input for DURATION seconds. PARSERS= selects some of them.
 fuzz: setup
 	swift build $(SWIFT_BUILD_SYSTEM) --scratch-path .build-fuzz --product holdfast-fuzz -Xswiftc -sanitize=fuzzer -Xswiftc -DFUZZING
-	Tests/Tools/Fuzzing/run $(DURATION) $(ONLY)
+	Tests/Tools/Fuzzing/run $(DURATION) $(PARSERS)
 
 endif
 

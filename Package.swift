@@ -606,7 +606,7 @@ if let testFolders {
 
 // MARK: Examples
 
-// Each example is a package of its own. `make examples` adds their targets to this package instead, so that the dependencies are
+// Each example is a package of its own. `make test ONLY=examples` adds their targets to this package instead, so that the dependencies are
 // compiled only once. Only the value `all` adds the example that needs further packages.
 if let examples = Context.environment["HOLDFAST_EXAMPLES"] {
     func addExample(_ name: String, in folder: String, _ dependencies: [Target.Dependency]) {

@@ -68,4 +68,4 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: apt-get update && apt-get install -y --no-install-recommends make
-      - run: HOLDFAST_STRICT=1 make test-tools
+      - run: HOLDFAST_STRICT=1 make test ONLY=tools

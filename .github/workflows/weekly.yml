@@ -13,7 +13,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [faults, test-sanitized, fuzz, simulate, test-release, test-daemons, test-upgrade, test-debian, image]
+        target: [faults, test-release, release, test ONLY=sanitized, test ONLY=fuzz, test ONLY=simulate, test ONLY=daemons,
+                 test ONLY=upgrade, test ONLY=debian]
     runs-on: ubuntu-latest
     timeout-minutes: 180
     container:

@@ -84,7 +84,7 @@ struct PeerBenchmark {
         guard status == 0, let line = try Data(contentsOf: URL(filePath: log)).split(separator: 10).last,
             let result = try? JSONDecoder().decode([String: Double].self, from: line), result["errors"] == 0,
             let value = result[work.isLatency ? "latency_ms" : "ops_per_s"]
-        else { throw BenchmarkError("etcdbench failed: see \(log), and use 'make bench-peers'") }
+        else { throw BenchmarkError("etcdbench failed: see \(log), and use 'make bench ONLY=peers'") }
         await self.children.removeDirectory(directory)
         return value
     }

@@ -19,7 +19,7 @@ import Testing
 
     @Test(
         "a real daemon becomes ready, and stops as cleanly as under systemd",
-        .enabled(if: ProcessInfo.processInfo.environment["HOLDFAST_DAEMONS"] != nil, "run 'make test-daemons'"),
+        .enabled(if: ProcessInfo.processInfo.environment["HOLDFAST_DAEMONS"] != nil, "run 'make test ONLY=daemons'"),
         arguments: ["postgresql", "mariadb", "nginx", "unbound", "mosquitto", "celery"]
     )
     func daemon(name: String) async throws { try await self.run("daemons.py \(name)") }

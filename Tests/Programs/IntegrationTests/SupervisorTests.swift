@@ -16,7 +16,7 @@ import Testing
         )
     }
 
-    /// `make test-debian` repeats these with newer versions of systemd.
+    /// `make test ONLY=debian` repeats these with newer versions of systemd.
     @Test("the units behave as their scripts describe", arguments: ["units", "private-pids", "controllers"])
     func units(name: String) async throws { try await self.script(name: name) }
 }

@@ -1,6 +1,6 @@
 import Testing
 
-/// Tests the library `Systemd`, and the behaviour of systemd that it depends on. `make test-debian` does so for several versions.
+/// Tests the library `Systemd`, and the behaviour of systemd that it depends on. `make test ONLY=debian` does so for several versions.
 @Suite(.serialized, .enabled { await canCreateNamespaces() }) struct SystemdLibraryTests {
     /// Runs a script that can `start` the program `SystemdProcess` as a service with further settings, and `send` it commands.
     private func run(_ script: String) async throws {

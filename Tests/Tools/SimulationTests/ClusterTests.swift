@@ -1,7 +1,7 @@
 import HoldfastSimulator
 import Testing
 
-/// Short simulations. `make simulate` runs many longer ones with a release build.
+/// Short simulations. `make test ONLY=simulate` runs many longer ones with a release build.
 @Suite struct ClusterTests {
     @Test("a cluster keeps all guarantees during random faults, and the same seed gives the same run")
     func guarantees() {

@@ -1,4 +1,4 @@
-// The program of `make fuzz`. It passes its arguments to libFuzzer, which is linked only in that build.
+// The program of `make test ONLY=fuzz`. It passes its arguments to libFuzzer, which is linked only in that build.
 
 #if FUZZING
     import Glibc
