@@ -214,7 +214,7 @@ test-daemons: build-tests
 test-python: build-tests
 	@Clients/python/tests/install
 	cd Clients/python && export $(WITH_PYTHON) && ruff format --no-cache --check && ruff check --no-cache \
-		&& mypy --strict --cache-dir /dev/null holdfast && ls tests/test_*.py | xargs -n 1 -P 3 pytest -q -p no:cacheprovider
+		&& mypy --strict --cache-dir /dev/null holdfast && ls tests/test_*.py | xargs -n 1 -P 3 pytest -q -rfEs -p no:cacheprovider
 
 # A part of the table of `make faults`. The commit chooses the columns.
 test-holders: build-tests

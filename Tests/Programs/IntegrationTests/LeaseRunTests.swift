@@ -108,7 +108,7 @@ import Testing
 
     @Test(
         "a process that cannot be killed is reported, and its lease is extended until it ends",
-        .enabled(if: getuid() == 0)
+        .enabled(if: getuid() == 0, "needs root")
     )
     func otherUser() async throws {
         try await Shell.with { shell throws in
