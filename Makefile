@@ -213,6 +213,7 @@ test-daemons: build-tests
 # The tests mostly wait for leases, so three files run at a time.
 test-python: build-tests
 	@Clients/python/tests/install
+	grep -rlIE '^#!.*python' Benchmarks Examples Packaging Scripts Tests | $(WITH_PYTHON) xargs ruff check --no-cache --exclude Clients .
 	cd Clients/python && export $(WITH_PYTHON) && ruff format --no-cache --check && ruff check --no-cache \
 		&& mypy --strict --cache-dir /dev/null holdfast && ls tests/test_*.py | xargs -n 1 -P 3 pytest -q -rfEs -p no:cacheprovider
 
