@@ -3,7 +3,7 @@ import HoldfastTestSupport
 import Testing
 
 /// Tests the program `shop`, which is built on the library `EngineAgent`.
-@Suite(.serialized, .enabled { await canCreateNamespaces() }) struct AgentTests {
+@Suite(.serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct AgentTests {
     private func run(_ script: String, with files: [String] = []) async throws {
         let install = """
             dpkg-deb --extract holdfast.deb /package

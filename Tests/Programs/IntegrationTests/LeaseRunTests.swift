@@ -130,7 +130,7 @@ import Testing
 
     @Test(
         "as process 1, lease run passes SIGTERM to all processes",
-        .enabled { await canCreateNamespaces() },
+        .enabled("needs root and namespaces") { await canCreateNamespaces() },
         arguments: ["--mount-proc", ""]
     )
     func container(option: String) async throws {

@@ -6,7 +6,7 @@ import Testing
 @Suite(.serialized, .timeLimit(.minutes(10))) struct NetworkTests {
     @Test(
         "behind one address, status shows all controllers, and a frozen one ends no lease",
-        .enabled { await canCreateNamespaces() },
+        .enabled("needs root and namespaces") { await canCreateNamespaces() },
         arguments: ["HAProxy", "nginx", "DNS"]
     )
     func sharedAddress(kind: String) async throws {
@@ -52,7 +52,7 @@ import Testing
         )
     }
 
-    @Test("controllers elect a leader after a restart without DNS", .enabled { await canCreateNamespaces() })
+    @Test("controllers elect a leader after a restart without DNS", .enabled("needs root and namespaces") { await canCreateNamespaces() })
     func absentDNS() async throws {
         try await Container.run(
             #"""

@@ -169,7 +169,7 @@ import Testing
         }
     }
 
-    @Test("a claim with a time-out keeps trying through an outage", .enabled { await canCreateNamespaces() })
+    @Test("a claim with a time-out keeps trying through an outage", .enabled("needs root and namespaces") { await canCreateNamespaces() })
     func claimInOutage() async throws {
         try await Container.run(
             """
@@ -204,7 +204,7 @@ import Testing
 
     @Test(
         "the journal shows a failure as in the README, and systemd names a worker that stays down",
-        .enabled { await canCreateNamespaces() }
+        .enabled("needs root and namespaces") { await canCreateNamespaces() }
     )
     func workerUnderSystemd() async throws {
         let example = try #require(Project.text("README.md").firstMatch(of: /\$ (journalctl.*)\n +(.*attempt in)/))

@@ -2,7 +2,7 @@ import Foundation
 import Testing
 
 /// Tests plugins with only the packages and the compiler, under the hardened unit.
-@Suite(.serialized, .enabled { await canCreateNamespaces() }) struct PackagedPluginTests {
+@Suite(.serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct PackagedPluginTests {
     private func run(controllers: Int, _ script: String) async throws {
         try await Container.run(
             #"""

@@ -38,7 +38,7 @@ func runScheduler(client: LeaseClient, address: String) async throws {
 
     @Test(
         "one instance of the service is active, and the other one takes over after a clean stop",
-        .enabled { await canCreateNamespaces() }
+        .enabled("needs root and namespaces") { await canCreateNamespaces() }
     )
     func service() async throws {
         try await Container.run(
