@@ -1,3 +1,4 @@
+import FoundationEssentials
 package import HoldfastUtilities
 
 // What `lease run` and workers need to run an external program under a lease.
@@ -43,6 +44,21 @@ extension Contender {
             requestsHandover: terms.requestsHandover,
             grace: terms.grace,
             value: value
+        )
+    }
+}
+
+extension LeaseClient {
+    /// Throws an error if the `lease run` or agent that has started this process holds one of the leases for it. This process would wait
+    /// for that lease forever.
+    package func rejectNesting(_ leases: [Lease]) async throws {
+        guard let tokens = ProcessInfo.processInfo.environment[outerTokensVariable],
+            let statuses = try? await self.check(leases.map { CheckRequest($0) }),
+            let own = statuses.first(where: { tokens.split(separator: " ").contains("\($0.token ?? 0)") })
+        else { return }
+        throw LeaseClientError(
+            .leaseHeld,
+            "the lease \(own.lease) is held by the lease run or agent that has started this process: request it in only one of the two"
         )
     }
 }

@@ -21,7 +21,8 @@ extension Program {
     /// With `slots`, this many copies can run at once, and `HOLDFAST_SLOT` numbers them from 1.
     public func holding(_ election: Election, slots: Int = 1) -> Program {
         self.holding(election.lease, slots: slots) {
-            try await election.beginTenure(slots: slots, check: $0, timeToFail: $1, logger: .current, onWait: $2)
+            if slots == 1 { try await election.client.rejectNesting([election.lease]) }
+            return try await election.beginTenure(slots: slots, check: $0, timeToFail: $1, logger: .current, onWait: $2)
         }
     }
 

@@ -430,6 +430,21 @@ import Testing
         }
     }
 
+    @Test("a program fails instead of waiting for the lease under which its own agent runs")
+    func nestedAgent() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                echo 'web: {command: sleep 999, lease: db}' >holdfast.yaml
+                holdfast lease run db -- holdfast-agent --socket agent.socket 2>errors &
+                await "grep 'web failed.*has started this process' errors"
+                kill $!
+                wait
+                """
+            )
+        }
+    }
+
     @Test("guarantee 4: a standby that cannot confirm its grant does not keep a pinned lease")
     func deadStandby() async throws {
         try await Shell.with { shell in

@@ -44,7 +44,7 @@ struct RunClaims: Sendable {
             until: self.deadline
         )
         do {
-            if !areSlots { try await self.rejectNesting(leases) }
+            if !areSlots { try await self.client.rejectNesting(leases) }
             let held = try await candidacy.hold { contender, deadline in
                 try await areSlots
                     ? [self.holdAny(leases, as: contender, until: deadline)]
@@ -135,19 +135,6 @@ struct RunClaims: Sendable {
             tenure.token == token, let start = tenure.start
         else { return "" }
         return " since \(start.formatted(.iso8601))"
-    }
-
-    /// Throws an error if this process belongs to the command of another `lease run` that holds one of the leases. Both runs
-    /// would wait for each other forever.
-    private func rejectNesting(_ leases: [Lease]) async throws {
-        guard let tokens = ProcessInfo.processInfo.environment[outerTokensVariable],
-            let statuses = try? await self.client.check(leases.map { CheckRequest($0) }),
-            let own = statuses.first(where: { tokens.split(separator: " ").contains("\($0.token ?? 0)") })
-        else { return }
-        throw LeaseClientError(
-            .leaseHeld,
-            "the lease \(own.lease) is held by the lease run that has started this one: run the command directly"
-        )
     }
 }
 
