@@ -114,6 +114,10 @@ image: deb
 	HOLDFAST_STATIC=1 $(SWIFT_RELEASE) --disable-local-rpath --product holdfast-static
 	Packaging/image holdfast.deb .build/release/holdfast-static holdfast-image.tar
 
+# With TAG=v1.2.3, this also checks that the tag matches the version.
+release: image
+	Packaging/release release $(TAG)
+
 # Runs the guides for containers on a real Docker and a real Kubernetes. Needs root and micromamba.
 test-containers: image
 	Tests/Containers/check holdfast-image.tar

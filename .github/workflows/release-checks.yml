@@ -1,0 +1,36 @@
+name: Release checks
+
+on:
+  push:
+    branches: [main]
+    paths: [Package.swift, Sources/Support/Utilities/Version.swift, Packaging/**]
+  pull_request:
+    paths: [Package.swift, Sources/Support/Utilities/Version.swift, Packaging/**]
+  workflow_dispatch:
+  workflow_call:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: release-checks-${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    container:
+      image: swift:6.3.1-bookworm
+      # The tests start systemd in namespaces, and need an init process that reaps orphans.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+      - run: apt-get update && apt-get install -y --no-install-recommends make procps zstd
+      - run: HOLDFAST_STRICT=1 make test-release
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: logs-of-release-checks
+          path: .build-logs
+          include-hidden-files: true
