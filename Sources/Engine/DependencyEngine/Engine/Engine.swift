@@ -27,7 +27,7 @@ public actor Engine: Service {
     }
 
     /// The version of the engine. Plugins that were built for another version are rejected.
-    package static var version: String { "0.9.0" }
+    package static var version: String { "1.0.0-rc.1" }
 
     let logger: Logger
     private(set) var metrics: EngineMetrics?
