@@ -1,4 +1,5 @@
-# The commands for users and developers. Each command first installs the system packages that it needs. See CONTRIBUTING.md.
+# The commands for users and developers. Each command first installs the system packages that it needs. See
+# CONTRIBUTING.md.
 
 define HELP
 make run            start three controllers on this machine; 'make clean-run' deletes their state
@@ -17,7 +18,8 @@ make format         format the Swift code
 Steps for 'make test ONLY=': $(TEST_STEP_NAMES)
 endef
 
-# The targets and scripts rely on the products and folders of this build system, which is not the default of every Swift.
+# The targets and scripts rely on the products and folders of this build system, which is not the default of every
+# Swift.
 export SWIFT_BUILD_SYSTEM := --build-system native
 SWIFT_BUILD := Scripts/debug-build $(SWIFT_BUILD_SYSTEM)
 SWIFT_RELEASE := swift build $(SWIFT_BUILD_SYSTEM) -c release
@@ -44,8 +46,9 @@ LONG := ^CoreTests[.](QueueLoad|QueueOverload|LeaseProperty|SharedState)Tests
 PROCESSES := ^IntegrationTests[.]
 # The tests with real processes that `make test` runs. `make test-all` also runs the others.
 CLUSTER := $(PROCESSES)(BusyHolderTests|CommandTests|ElectionTests|FailoverTests|HealthTests|PluginServicesTests|ReadmeTests|SessionTests|TransportTests)
-# The suites that run systemd in every test. They run separately, because Linux can give each of their services as much processor
-# time as all other tests get together (see "The autogroup feature" in sched(7)). The other tests would then lose leases.
+# The suites that run systemd in every test. They run separately, because Linux can give each of their services as much
+# processor time as all other tests get together (see "The autogroup feature" in sched(7)). The other tests would then
+# lose leases.
 SYSTEMD := $(PROCESSES)(AgentTests|ServiceComparisonTests|ServiceRecipeTests|SupervisorTests|SystemdLibraryTests)
 PACKAGES := $(PROCESSES)(PackageTests|PackagedPluginTests)
 # Swift Testing otherwise starts all tests at once, and the time-outs of a test expire while it waits for a thread.
@@ -139,8 +142,8 @@ simulate: build-tests
 	nice -n 19 $(SWIFT_RELEASE) --product holdfast-simulate
 	@nice -n 19 Tests/Simulator/run $(SEEDS)
 
-# Runs the table of holders and faults, and then holders in terminals with random signals. Also tests thousands of standbys, faulty disks
-# and rolling restarts, and checks the history of a loaded cluster's clients.
+# Runs the table of holders and faults, and then holders in terminals with random signals. Also tests thousands of
+# standbys, faulty disks and rolling restarts, and checks the history of a loaded cluster's clients.
 faults: build
 	$(SWIFT_RELEASE) --product HoldfastBusyHolder
 	@Clients/python/tests/install
@@ -163,7 +166,8 @@ test: setup
 test-all: setup
 	@SEEDS=100 EXAMPLES=small Scripts/steps $(STRICT_STEPS) test-processes test-python+test-browser+simulate test-holders examples
 
-# The slow checks of packaging, the tools, the website and outside builds. Run them before a release, and after a change of Package.swift.
+# The slow checks of packaging, the tools, the website and outside builds. Run them before a release, and after a change
+# of Package.swift.
 test-release: setup
 	@Scripts/steps build-tests test-packages test-tools reference examples test-consumer test-optimized
 
@@ -263,8 +267,9 @@ bench-parts: setup
 	HOLDFAST_BENCHMARKS=1 $(SWIFT_RELEASE) --product holdfast-benchmarks
 	ulimit -n $$(ulimit -Hn) && .build/release/holdfast-benchmarks measure $(if $(ONLY),--only $(ONLY))
 
-# Runs Juju's published experiments three times, and writes docs/cluster/juju-experiments.md. STEP_SECONDS= sets the time of each step. QUICK=1 runs a
-# short test, and EXPERIMENT=library one experiment. Both write run/juju/experiments.md instead.
+# Runs Juju's published experiments three times, and writes docs/cluster/juju-experiments.md. STEP_SECONDS= sets the
+# time of each step. QUICK=1 runs a short test, and EXPERIMENT=library one experiment. Both write
+# run/juju/experiments.md instead.
 bench-juju: setup
 	HOLDFAST_BENCHMARKS=1 $(SWIFT_RELEASE) --product holdfast-benchmarks
 	ulimit -n $$(ulimit -Hn) && for run in 1 2 3; do \
@@ -273,7 +278,8 @@ bench-juju: setup
 	done
 	Benchmarks/Scripts/load-report run/juju/[123].json --output $(if $(QUICK)$(EXPERIMENT),run/juju/experiments.md,docs/cluster/juju-experiments.md)
 
-# Compares Holdfast with etcd, in RUNS alternations of about two minutes each. ROWS=locks-1,hand-over,contenders,python selects rows.
+# Compares Holdfast with etcd, in RUNS alternations of about two minutes each. ROWS=locks-1,hand-over,contenders,python
+# selects rows.
 bench-peers: setup
 	HOLDFAST_BENCHMARKS=1 $(SWIFT_RELEASE) --product holdfast-benchmarks
 	Benchmarks/Scripts/bench-peers $(RUNS)
@@ -300,6 +306,7 @@ test-engine:
 
 lint:
 	swift format lint --strict --recursive $(FORMATTED)
+	@! grep -rnP --include='*.swift' '^(?=.{121}) *//' Package.swift Sources manifolds Benchmarks || { echo "error: wrap these comments at 120 columns"; exit 1; }
 	@Scripts/lint-imports
 	@Scripts/lint-links
 

@@ -56,8 +56,9 @@ let zlib = controllerSystemLibrary("HoldfastCZlib")
 /// Shared objects use the engine of the controller, and recognize its build by the id.
 let forPlugins: [LinkerSetting] = [.unsafeFlags(["-Xlinker", "--export-dynamic", "-Xlinker", "--build-id=sha1"])]
 
-/// Links the Swift runtime into one program. SwiftPM's `--static-swift-stdlib` would apply to the controller too, whose plugins
-/// need the shared runtime. The two libraries belong to the static FoundationEssentials. Without exported symbols, lld removes unused code.
+/// Links the Swift runtime into one program. SwiftPM's `--static-swift-stdlib` would apply to the controller too, whose
+/// plugins need the shared runtime. The two libraries belong to the static FoundationEssentials. Without exported
+/// symbols, lld removes unused code.
 let forQuickStart: [LinkerSetting] = [
     .unsafeFlags(
         [
@@ -77,7 +78,8 @@ let unprefixedNames = [
     "EnginePlugins", "leaseclaimer", "ProcessWorkers",
 ]
 
-/// A target has the name of its folder with a prefix, because the modules of all packages in a build need different names.
+/// A target has the name of its folder with a prefix, because the modules of all packages in a build need different
+/// names.
 func name(of path: String) -> String {
     let folder = path.split(separator: "/").suffix(1).joined()
     if unprefixedNames.contains(folder) || folder.lowercased().hasPrefix("holdfast") { return folder }
@@ -399,7 +401,8 @@ let package = Package(
 
 // MARK: The static program
 
-// `make image` adds this program. It needs the static libraries of glibc, libstdc++ and libyaml, which not every system has.
+// `make image` adds this program. It needs the static libraries of glibc, libstdc++ and libyaml, which not every system
+// has.
 if Context.environment["HOLDFAST_STATIC"] == "1" {
     let clangFlags = [
         "-static-pie", "-Wno-unused-command-line-argument",
@@ -550,8 +553,8 @@ let testTargets: [Target] = [
     executable("Tests/Simulator/simulate", ["HoldfastSimulator", argumentParser]),
 ]
 
-// `swift build` compiles every library and program of a package, including those that only tests need. So the package has its tests
-// only for contributors, or if `HOLDFAST_TESTS` is set.
+// `swift build` compiles every library and program of a package, including those that only tests need. So the package
+// has its tests only for contributors, or if `HOLDFAST_TESTS` is set.
 let testFolders = Context.environment["HOLDFAST_TESTS"]?.split(separator: " ")
 let hasBenchmarks = Context.environment["HOLDFAST_BENCHMARKS"] == "1"
 if isStrict || testFolders != nil || hasBenchmarks { package.targets += testTargets }
@@ -606,8 +609,8 @@ if let testFolders {
 
 // MARK: Examples
 
-// Each example is a package of its own. `make test ONLY=examples` adds their targets to this package instead, so that the dependencies are
-// compiled only once. Only the value `all` adds the example that needs further packages.
+// Each example is a package of its own. `make test ONLY=examples` adds their targets to this package instead, so that
+// the dependencies are compiled only once. Only the value `all` adds the example that needs further packages.
 if let examples = Context.environment["HOLDFAST_EXAMPLES"] {
     func addExample(_ name: String, in folder: String, _ dependencies: [Target.Dependency]) {
         package.targets.append(

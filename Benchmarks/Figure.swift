@@ -20,7 +20,8 @@ struct Figure: Sendable, Hashable {
 
     /// The approximate 95 % confidence interval of the median, or `nil` for fewer than ten samples.
     ///
-    /// Of n samples, n/2 ± 0.98 √n are below the true median in 95 % of all cases. The samples at these two positions are the limits.
+    /// Of n samples, n/2 ± 0.98 √n are below the true median in 95 % of all cases. The samples at these two positions
+    /// are the limits.
     private var interval: ClosedRange<Double>? {
         let count = self.samples.count
         guard count >= 10 else { return nil }

@@ -24,7 +24,8 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: apt-get update && apt-get install -y --no-install-recommends make procps zstd
-      # A cache cannot be updated, so a new one is saved only when the manifest or this file (and thus the image) changes.
+      # A cache cannot be updated, so a new one is saved only when the manifest or this file (and thus the image)
+      # changes.
       - uses: actions/cache@v4
         with:
           path: .build

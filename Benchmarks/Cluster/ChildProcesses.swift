@@ -2,8 +2,8 @@ import Dispatch
 import FoundationEssentials
 import Glibc
 
-/// Starts the processes of a benchmark and creates its temporary directories. Ctrl-C, SIGTERM or SIGHUP kills the processes,
-/// removes the directories, and ends the benchmark.
+/// Starts the processes of a benchmark and creates its temporary directories. Ctrl-C, SIGTERM or SIGHUP kills the
+/// processes, removes the directories, and ends the benchmark.
 actor ChildProcesses {
     private var running: Set<pid_t> = []
     private var directories: Set<String> = []

@@ -23,8 +23,9 @@ struct ClusterSettings: Sendable {
     var appendMilliseconds: Int?
     /// The maximum number of operations in one log entry. If it is `nil`, the controllers use their default.
     var batchOperations: Int?
-    /// Whether to start each controller with `setsid`, as a service manager does. With `kernel.sched_autogroup_enabled`, Linux then
-    /// divides the processors between the programs, and not between all their threads.
+    /// Whether to start each controller with `setsid`, as a service manager does. With
+    /// `kernel.sched_autogroup_enabled`, Linux then divides the processors between the programs, and not between all
+    /// their threads.
     var isDetached = false
     var hasDefaultQuotas = false
 
@@ -160,7 +161,8 @@ actor LocalCluster {
 
     nonisolated var administratorFile: String { self.file("cluster/client.json") }
 
-    /// The configuration file for clients. Its account has the role `user`, except in a cluster that has not had a leader yet.
+    /// The configuration file for clients. Its account has the role `user`, except in a cluster that has not had a
+    /// leader yet.
     nonisolated var clientFile: String {
         access(self.file("bench.json"), F_OK) == 0 ? self.file("bench.json") : self.administratorFile
     }

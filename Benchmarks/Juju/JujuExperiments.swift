@@ -2,7 +2,8 @@ import HoldfastLoadReport
 
 /// Juju's published experiments in which three units compete for each leadership.
 ///
-/// The units use Juju's facade, each with its own connection. They claim 5 s, and renew their leadership 4.5 s after each answer.
+/// The units use Juju's facade, each with its own connection. They claim 5 s, and renew their leadership 4.5 s after
+/// each answer.
 enum JujuExperiment: String, Sendable, CaseIterable {
     case hundredByForty, steps, blocks
 
@@ -35,7 +36,8 @@ enum JujuExperiment: String, Sendable, CaseIterable {
         }
     }
 
-    /// Starts one `leaseclaimer` for each step, and returns their results. A step begins when its units have connected. All steps end at the same time.
+    /// Starts one `leaseclaimer` for each step, and returns their results. A step begins when its units have connected.
+    /// All steps end at the same time.
     ///
     /// - Parameter divisor: divides the number of leaderships.
     func run(stepSeconds: Int, divisor: Int, on cluster: LocalCluster, _ children: ChildProcesses) async throws

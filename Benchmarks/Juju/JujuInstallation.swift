@@ -120,7 +120,8 @@ struct JujuInstallation {
     }
 }
 
-/// A simulated Juju unit. It claims the leadership for a minute, and renews the claim after 30 s. While another unit leads, it waits until the leadership is released.
+/// A simulated Juju unit. It claims the leadership for a minute, and renews the claim after 30 s. While another unit
+/// leads, it waits until the leadership is released.
 private struct Unit: Sendable {
     let model: String
     let application: String

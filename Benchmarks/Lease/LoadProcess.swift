@@ -10,7 +10,9 @@ struct LoadProcess: Sendable {
     private let output: String
     private let log: String
 
-    /// Starts `leaseclaimer`, which sends operations to the cluster and measures the memory and processor time of the controllers. `file` replaces the cluster's `clientFile`. With `usesOneCore`, `leaseclaimer` runs only on the first core.
+    /// Starts `leaseclaimer`, which sends operations to the cluster and measures the memory and processor time of the
+    /// controllers. `file` replaces the cluster's `clientFile`. With `usesOneCore`, `leaseclaimer` runs only on the
+    /// first core.
     init(
         _ arguments: [String],
         label: String = "",

@@ -21,7 +21,8 @@ struct Overload: Sendable {
             : ClusterSettings(appendMilliseconds: 20, batchOperations: 32, isDetached: true)
         settings.transport = self.transport
         return try await LocalCluster.with(self.children, settings) { cluster in
-            // With bulk calls, the processors limit the capacity. So `leaseclaimer` must not use more processors during the overload than before.
+            // With bulk calls, the processors limit the capacity. So `leaseclaimer` must not use more processors during
+            // the overload than before.
             let usesOneCore = self.bulk > 1
             let probe = try await LoadProcess(
                 self.capacityArguments,

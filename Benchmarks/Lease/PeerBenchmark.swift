@@ -3,7 +3,8 @@ import HoldfastClient
 import HoldfastLoadReport
 import HoldfastUtilities
 
-/// Measures etcd and Holdfast alternately with the same operations. Both have three servers with durable writes. Holdfast's clients have the role `user`.
+/// Measures etcd and Holdfast alternately with the same operations. Both have three servers with durable writes.
+/// Holdfast's clients have the role `user`.
 ///
 /// `etcd` and `etcdbench` must be on the `PATH`; see `Benchmarks/Scripts/bench-peers`.
 struct PeerBenchmark {
@@ -43,8 +44,9 @@ struct PeerBenchmark {
         Work(name: "extensions", etcd: "extend:256", holdfast: .generator("--mix extend=1 --in-flight 256")),
         Work(name: "bulk", etcd: "batch128:32", holdfast: .generator("--mix extend=1 --in-flight 4096 --bulk 128")),
         Work(name: "one-claim", etcd: "claim:1", holdfast: .generator("--mix claim=1 --in-flight 1"), isLatency: true),
-        // etcd answers heartbeats from memory. Holdfast replicates them in batches, so it needs more concurrent requests.
-        // A heartbeat is due after 4 s, a quarter of its session's time. So all heartbeats are due if at most 50,000 are sent each second.
+        // etcd answers heartbeats from memory. Holdfast replicates them in batches, so it needs more concurrent
+        // requests. A heartbeat is due after 4 s, a quarter of its session's time. So all heartbeats are due if at most
+        // 50,000 are sent each second.
         Work(
             name: "heartbeats",
             etcd: "keepalive:256",
@@ -107,7 +109,8 @@ struct PeerBenchmark {
         }
     }
 
-    /// Returns how often the tasks take and release a lease in a second. As with etcd, the first second is not measured.
+    /// Returns how often the tasks take and release a lease in a second. As with etcd, the first second is not
+    /// measured.
     private func lockCycles(tasks: Int, leases: Int, on cluster: LocalCluster) async throws -> Double {
         let clients = try (0..<min(tasks, 16)).map { _ in try LeaseClient(.load(path: cluster.clientFile)) }
         let start = ContinuousClock.now + .seconds(1)

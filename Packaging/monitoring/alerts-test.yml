@@ -1,4 +1,5 @@
-# Each alert must fire for the job holdfast-bad, but not for holdfast-good. Packaging/monitoring/test-alerts runs these tests.
+# Each alert must fire for the job holdfast-bad, but not for holdfast-good. Packaging/monitoring/test-alerts runs these
+# tests.
 rule_files: [alerts.yml]
 tests:
   - interval: 1m

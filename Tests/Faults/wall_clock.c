@@ -1,5 +1,5 @@
-// A library for LD_PRELOAD that shifts the wall clock by the seconds in the file OFFSET_FILE, which a test can change at any time.
-// As with a real step backwards, a wait until a date continues until the shifted clock shows that date.
+// A library for LD_PRELOAD that shifts the wall clock by the seconds in the file OFFSET_FILE, which a test can change
+// at any time. As with a real step backwards, a wait until a date continues until the shifted clock shows that date.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>

@@ -14,11 +14,13 @@ package struct APILimits: Sendable, Hashable {
     /// The limit for all leases, candidacies and pins of the cluster.
     package var stateBytes = LeaseLimits.defaultStateBytes
 
-    // The maximum number of connections of one account. This limit and the following ones apply to each account separately, and to each controller unless stated otherwise. Administrators are subject only to the limits for memory and waits.
+    // The maximum number of connections of one account. This limit and the following ones apply to each account
+    // separately, and to each controller unless stated otherwise. Administrators are subject only to the limits for
+    // memory and waits.
 
     package var accountConnections = 1_000
-    /// The rate at which an account may send lease operations, in bytes per second, or 0 for no limit. Revokes and the renewals that a holder needs
-    /// to keep its lease are exempt.
+    /// The rate at which an account may send lease operations, in bytes per second, or 0 for no limit. Revokes and the
+    /// renewals that a holder needs to keep its lease are exempt.
     package var accountBytesPerSecond = 0
     package var accountScanBytesPerSecond = 4 << 20
     package var accountMemoryBytes = 64 << 20
@@ -30,7 +32,8 @@ package struct APILimits: Sendable, Hashable {
 
     package init() {}
 
-    /// Lowers the maximum number of connections, so that file descriptors remain for other controllers, the log and the engine's socket. Also ensures that one account cannot use all connections.
+    /// Lowers the maximum number of connections, so that file descriptors remain for other controllers, the log and the
+    /// engine's socket. Also ensures that one account cannot use all connections.
     package mutating func reserveFiles(of openFiles: Int) {
         self.server.connections = min(
             self.server.connections,

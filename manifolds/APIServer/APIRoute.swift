@@ -45,7 +45,8 @@ struct APIRouter: Sendable {
     /// See `APIServerOptions.canFoundAlone`.
     var canFoundAlone: @Sendable () -> Bool = { false }
 
-    /// Routes a request on the port for clients. This port also accepts other controllers, for clusters that have no peer addresses.
+    /// Routes a request on the port for clients. This port also accepts other controllers, for clusters that have no
+    /// peer addresses.
     func route(_ request: HTTPRequest) -> RouteDecision {
         if let route = APIRoute(path: request.path) { return self.session(route, RouteDecision.rpc) }
         if let file = DashboardFile.all[request.path] { return .respond(HTTPResponse(file)) }
@@ -93,8 +94,8 @@ struct APIRouter: Sendable {
         }
     }
 
-    /// Routes a request on the port for other controllers. The client's certificate must contain the id of a controller. TLS has
-    /// already checked that this cluster has issued the certificate.
+    /// Routes a request on the port for other controllers. The client's certificate must contain the id of a
+    /// controller. TLS has already checked that this cluster has issued the certificate.
     func routePeer(_ request: HTTPRequest) -> RouteDecision {
         if request.path == Enrolment.path {
             return EnrolmentHandler(self.services, canFoundAlone: self.canFoundAlone).route(
@@ -134,14 +135,16 @@ struct APIRouter: Sendable {
         return .detach(protocolName: PeerLinks.protocolName) { channel, _ in acceptor(channel, peer) }
     }
 
-    /// The response to a health check. The check succeeds while the controller can serve, unless the API server is stopping.
+    /// The response to a health check. The check succeeds while the controller can serve, unless the API server is
+    /// stopping.
     private var health: HTTPResponse {
         guard self.services.gate.isOpen else { return HTTPResponse(.serviceUnavailable, "stopping") }
         let health = self.services.health
         return health.canServe ? HTTPResponse(.ok, "running") : HTTPResponse(.serviceUnavailable, health.problem ?? "")
     }
 
-    /// The response to a readiness probe. The controller must be healthy, have caught up, and have links to all running members.
+    /// The response to a readiness probe. The controller must be healthy, have caught up, and have links to all running
+    /// members.
     private var readiness: HTTPResponse {
         let health = self.health
         guard health.status == .ok else { return health }

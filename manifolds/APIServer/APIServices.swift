@@ -6,8 +6,8 @@ import HoldfastResources
 import HoldfastUtilities
 import NIOCore
 
-/// The parts of the controller that the API methods use. The workers behind the `Deferred` handles may stop and start while
-/// client connections stay open.
+/// The parts of the controller that the API methods use. The workers behind the `Deferred` handles may stop and start
+/// while client connections stay open.
 final class APIServices: Sendable {
     let currentIdentity: CurrentIdentity
     let leases: Deferred<any LeaseService>
@@ -88,7 +88,8 @@ final class APIServices: Sendable {
 // MARK: Using the lease manager
 
 extension APIServices {
-    /// Returns the lease manager, and waits for it if it is restarting. Does not wait if `health.endsOperations` is true, because the outage has then lasted too long.
+    /// Returns the lease manager, and waits for it if it is restarting. Does not wait if `health.endsOperations` is
+    /// true, because the outage has then lasted too long.
     private func leaseManager(within timeout: Duration) async throws -> any LeaseService {
         if let leases = self.leases.current { return leases }
         return try await self.leases.value(timeout: self.health.endsOperations ? .zero : timeout)
@@ -113,8 +114,8 @@ extension APIServices {
     /// Calls `completion` when a lease is free, or when `condition` is met. If the lease manager is not
     /// running, waits until it has started. The wait ends with `try again` if this controller cannot serve.
     ///
-    /// - Parameter deadline: when to stop waiting. `completion` then receives `timedOut`, or an error if the lease manager
-    ///   was not available. If `deadline` is `nil`, there is no time limit.
+    /// - Parameter deadline: when to stop waiting. `completion` then receives `timedOut`, or an error if the lease
+    ///   manager was not available. If `deadline` is `nil`, there is no time limit.
     func whenFree(
         _ key: LeaseKey,
         or condition: WaitCondition = .free,
@@ -165,7 +166,8 @@ extension APIServices {
 
     /// Waits until the replica and `accounts` contain all changes that were complete before this call.
     ///
-    /// - Parameter completion: called on the event loop. It receives `try again` if the replica is not up to date in time.
+    /// - Parameter completion: called on the event loop. It receives `try again` if the replica is not up to date in
+    ///   time.
     func updateReplica(
         within timeout: Duration = .seconds(3),
         on eventLoop: any EventLoop,

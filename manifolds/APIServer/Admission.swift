@@ -8,7 +8,8 @@ import HoldfastResources
 // The leader's side of an `Enrolment`. All checks come before the first change, so a refusal changes no member.
 
 extension APIServices {
-    /// Adds an empty controller to the cluster, replacing the former member at its address, and returns the new controller's files. If the response is lost, the controller asks again and gets another id.
+    /// Adds an empty controller to the cluster, replacing the former member at its address, and returns the new
+    /// controller's files. If the response is lost, the controller asks again and gets another id.
     func admit(_ request: Enrolment.Request) async throws(RPCFailure) -> [String: String] {
         let new = ClusterController(
             id: 1,
@@ -51,14 +52,16 @@ extension APIServices {
         return files
     }
 
-    /// Throws unless the caller itself answers at the address in its request. Without this check, a process on another host with a copy of a controller's settings could replace that controller.
+    /// Throws unless the caller itself answers at the address in its request. Without this check, a process on another
+    /// host with a copy of a controller's settings could replace that controller.
     private func verifyAddress(_ request: Enrolment.Request) async throws(RPCFailure) {
         guard let process = request.process else {
             throw .refused("it runs an older release: upgrade it to \(self.version)")
         }
         let new = request.controller
         var addresses = [new.peerAddress ?? new.address]
-        // If the peer address has changed, an answer from there does not prove that the caller runs in place of the former member. So check the address for clients too.
+        // If the peer address has changed, an answer from there does not prove that the caller runs in place of the
+        // former member. So check the address for clients too.
         if self.identity.controllers.contains(where: {
             $0.id == request.replacedID && $0.peerAddress != new.peerAddress
         }) {

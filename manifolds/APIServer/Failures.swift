@@ -98,8 +98,9 @@ extension RPCFailure {
         )
     }
 
-    /// A method throws this error if it would reject a call, but newer log entries could change that decision. The client never receives the error. Instead, the
-    /// session brings the replica up to date, and then calls the method again. See `FacadeCall.replicaDelay`.
+    /// A method throws this error if it would reject a call, but newer log entries could change that decision. The
+    /// client never receives the error. Instead, the session brings the replica up to date, and then calls the method
+    /// again. See `FacadeCall.replicaDelay`.
     static let needsCurrentReplica = RPCFailure.tryAgain("this controller may be out of date", retryAfter: nil)
 
     var isTemporary: Bool { self.code == "try again" }

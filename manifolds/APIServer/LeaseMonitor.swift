@@ -7,7 +7,8 @@ import HoldfastUtilities
 /// Reads the state of the leases that have their own metrics. Thread-safe.
 final class LeaseMonitor: Sendable {
     private let settings: @Sendable () -> [MonitoredLease]
-    /// When each current tenure began. If the history no longer has that date, this is when the monitor first saw the tenure.
+    /// When each current tenure began. If the history no longer has that date, this is when the monitor first saw the
+    /// tenure.
     private let starts = Locked<[FencingToken: Date]>([:])
 
     init(settings: @escaping @Sendable () -> [MonitoredLease]) { self.settings = settings }

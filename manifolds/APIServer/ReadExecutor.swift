@@ -5,8 +5,8 @@ import HoldfastUtilities
 import NIOCore
 import NIOPosix
 
-/// Runs the tasks of API calls, such as lists, on a few threads with a low priority. So these tasks cannot delay operations, Raft or the
-/// handling of signals.
+/// Runs the tasks of API calls, such as lists, on a few threads with a low priority. So these tasks cannot delay
+/// operations, Raft or the handling of signals.
 ///
 /// Each account has its own executors. An executor runs one job at a time, so the accounts take turns.
 final class ReadExecutor: TaskExecutor {
@@ -18,7 +18,8 @@ final class ReadExecutor: TaskExecutor {
     static let startBytes = 32 << 10
     /// The cost of one second of processor time.
     private static let bytesPerSecond = 64_000_000.0
-    /// The longest pause between two jobs while the budget is used up. The pause is limited because even a cancelled call must run a job before it can end.
+    /// The longest pause between two jobs while the budget is used up. The pause is limited because even a cancelled
+    /// call must run a job before it can end.
     private static let longestPause = Duration.milliseconds(250)
     private static let scanThreads = NIOThreadPool.started(threads: System.coreCount / 4)
 

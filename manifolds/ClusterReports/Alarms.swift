@@ -41,7 +41,8 @@ extension ClusterView {
 
     /// Returns the alarms that apply now. Critical ones come first.
     ///
-    /// An alarm whose name begins with `Holdfast` must have the same threshold as that alert in Packaging/monitoring/alerts.yml.
+    /// An alarm whose name begins with `Holdfast` must have the same threshold as that alert in
+    /// Packaging/monitoring/alerts.yml.
     func findAlarms() -> [Alarm] {
         let offsets = self.controllers.filter { self.report(of: $0) != nil }.map(\.clockOffset).sorted()
         // With only two controllers, assume that this controller's clock is correct.

@@ -8,7 +8,8 @@ import HoldfastUtilities
 extension ClusterView {
     var cursor: Int64 { self.now.wholeMilliseconds }
 
-    /// Returns the view as JSON. The result contains the activity of the last hour only if the activity has changed since `cursor`.
+    /// Returns the view as JSON. The result contains the activity of the last hour only if the activity has changed
+    /// since `cursor`.
     func json(after cursor: Int64?, showsErrors: Bool, showsModel: (String) -> Bool = { _ in true }) -> JSONValue {
         let alarms = self.visibleAlarms(showsErrors: showsErrors, showsModel: showsModel)
         let monitored = self.monitoredLeases.map(\.setting).filter { showsModel($0.model) }

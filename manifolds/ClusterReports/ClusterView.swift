@@ -30,7 +30,8 @@ struct History: Sendable, Codable, Equatable {
         }
     }
 
-    /// Converts the times of another controller, which counts from the boot of its own machine. Returns `nil` if the history is invalid.
+    /// Converts the times of another controller, which counts from the boot of its own machine. Returns `nil` if the
+    /// history is invalid.
     func converted(from theirs: Uptime, to now: Uptime) -> History? {
         let range = Duration.seconds(-1e10)...Duration.seconds(1e10)
         guard ([theirs, self.currentStart] + self.leaders.map(\.time)).allSatisfy(range.contains),
@@ -50,7 +51,8 @@ struct ClusterView: Sendable {
         var id: UInt64
         var address: String
         var report: ControllerReport?
-        /// When the last report arrived. Before the first report, the time at which the controller was added to this view.
+        /// When the last report arrived. Before the first report, the time at which the controller was added to this
+        /// view.
         var lastHeard: Uptime
         /// How far the controller's wall clock is ahead of this one's, in seconds.
         var clockOffset = 0.0
@@ -100,13 +102,15 @@ struct ClusterView: Sendable {
         }
     }
 
-    /// The followers that report that they could lead. If there are none, returns the controllers that have no recent report.
+    /// The followers that report that they could lead. If there are none, returns the controllers that have no recent
+    /// report.
     var possibleLeaders: [UInt64] {
         let able = self.controllers.filter { self.report(of: $0)?.couldLead == true }
         return (able.isEmpty ? self.controllers.filter { self.report(of: $0) == nil } : able).map(\.id)
     }
 
-    /// Returns the links of the controller `id` that are disconnected although the controller at the other end is running.
+    /// Returns the links of the controller `id` that are disconnected although the controller at the other end is
+    /// running.
     func brokenLinks(of id: UInt64) -> [LinkStatus] {
         (self.report(of: id)?.links ?? []).filter { link in
             guard !link.connected else { return false }

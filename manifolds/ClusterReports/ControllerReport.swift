@@ -5,7 +5,8 @@ import HoldfastLeases
 import HoldfastResources
 import HoldfastUtilities
 
-/// The status that a controller sends to the other controllers every second. A value is `nil` while the worker that measures it is stopped.
+/// The status that a controller sends to the other controllers every second. A value is `nil` while the worker that
+/// measures it is stopped.
 struct ControllerReport: Sendable, Codable, Equatable {
     /// A worker that needs an operator's attention.
     struct Problem: Sendable, Codable, Equatable {
@@ -72,7 +73,8 @@ struct ControllerReport: Sendable, Codable, Equatable {
             && !self.problems.contains { needed.contains($0.worker) && [.parked, .backingOff].contains($0.state) }
     }
 
-    /// Records the workers that are parked or failing. Waiting workers are left out, because some always wait on a follower.
+    /// Records the workers that are parked or failing. Waiting workers are left out, because some always wait on a
+    /// follower.
     mutating func add(_ engine: EngineReport) {
         let failing = engine.manifolds.filter {
             [.parked, .backingOff].contains($0.state) || $0.attempt > 2 && $0.state != .waiting
@@ -129,7 +131,8 @@ struct Activity: Sendable, Codable, Equatable {
         )
     }
 
-    /// Estimates a percentile of the claims' latency in seconds, by linear interpolation within its bucket. `nil` without claims.
+    /// Estimates a percentile of the claims' latency in seconds, by linear interpolation within its bucket. `nil`
+    /// without claims.
     func latency(percentile: Double) -> Double? {
         let bounds = [0] + Distribution.callSeconds
         var rank = self.latencies.reduce(0, +) * percentile / 100

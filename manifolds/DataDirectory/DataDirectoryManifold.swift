@@ -7,8 +7,9 @@ import HoldfastResources
 extension Manifold {
     /// Provides the controller's data directory, and locks it so that no second controller can use it.
     ///
-    /// The worker waits while the directory is missing, is not writable, or is in use. Its file system may not be mounted yet,
-    /// or the previous controller may still be stopping. The engine shuts down if the Raft log was copied; see `LogOrigin`.
+    /// The worker waits while the directory is missing, is not writable, or is in use. Its file system may not be
+    /// mounted yet, or the previous controller may still be stopping. The engine shuts down if the Raft log was copied;
+    /// see `LogOrigin`.
     ///
     /// - Parameter path: an absolute path.
     package static func dataDirectory(path: String) -> Manifold {
@@ -52,7 +53,8 @@ final class DirectoryLock: Sendable {
     ///
     /// Also writes the id of this process to the file `lock`. A second controller shows this id in its error message.
     init(directory: String) throws(DataDirectoryError) {
-        // Do not create the lock in an empty mount point. It would not protect the file system that is mounted there later.
+        // Do not create the lock in an empty mount point. It would not protect the file system that is mounted there
+        // later.
         if access("\(directory)/identity", F_OK) != 0, errno != EACCES {
             throw DataDirectoryError(
                 description:

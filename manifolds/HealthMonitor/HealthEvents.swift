@@ -15,7 +15,8 @@ struct HealthEvent {
     }
 }
 
-/// Reports each lasting problem that keeps the controller from serving. Also reports when the last of these problems has ended.
+/// Reports each lasting problem that keeps the controller from serving. Also reports when the last of these problems
+/// has ended.
 struct ServingReports {
     private var reported: String?
 
@@ -62,7 +63,8 @@ struct HealthWarnings {
     }
 }
 
-/// Reports the total of rejected operations when an overload begins, then every minute, and after ten seconds without rejections.
+/// Reports the total of rejected operations when an overload begins, then every minute, and after ten seconds without
+/// rejections.
 struct OverloadReports {
     private struct Overload {
         var start: Uptime

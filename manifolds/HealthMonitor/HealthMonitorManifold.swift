@@ -7,8 +7,9 @@ import HoldfastUtilities
 import Logging
 
 extension Manifold {
-    /// Checks the essential workers, the disk, the certificate and the load every second, and logs an event if an operator has to act.
-    /// Transfers the leadership if this controller leads, but one of the leader's workers stays down.
+    /// Checks the essential workers, the disk, the certificate and the load every second, and logs an event if an
+    /// operator has to act. Transfers the leadership if this controller leads, but one of the leader's workers stays
+    /// down.
     ///
     /// The worker has no required input, so it can report the outage of any other worker.
     package static func healthMonitor(
@@ -97,10 +98,12 @@ struct HealthMonitorWorker: Worker {
         return down
     }
 
-    /// Tries to transfer the leadership. If the transfer fails, Raft rejects further attempts for a few seconds, and continues to serve in the meantime.
+    /// Tries to transfer the leadership. If the transfer fails, Raft rejects further attempts for a few seconds, and
+    /// continues to serve in the meantime.
     private func handOver() async {
         let followers = self.clusterReports.current?.possibleLeaders
-        // If all followers have the same problem, each new leader would only transfer the leadership again. If there are no reports of the followers, Raft chooses the new leader.
+        // If all followers have the same problem, each new leader would only transfer the leadership again. If there
+        // are no reports of the followers, Raft chooses the new leader.
         guard followers != [] else { return }
         try? await self.raft.current?.administration?.transferLeadership(to: followers?.randomElement())
     }

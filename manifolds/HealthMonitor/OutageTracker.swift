@@ -4,7 +4,8 @@ import HoldfastUtilities
 
 /// Distinguishes essential workers that stay down from those that only restart.
 struct OutageTracker {
-    /// How long a worker can be down before that counts as an outage. This is longer than the engine's first two restart delays, so a single failure neither redirects clients nor transfers the leadership.
+    /// How long a worker can be down before that counts as an outage. This is longer than the engine's first two
+    /// restart delays, so a single failure neither redirects clients nor transfers the leadership.
     static let longestRestart = Duration.seconds(3)
 
     private struct Key: Hashable {

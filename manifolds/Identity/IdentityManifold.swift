@@ -10,9 +10,9 @@ extension Manifold {
     /// Provides this controller's identity: its certificate, the list of all controllers in the cluster, and the
     /// accounts of its first administrators. Renews the certificate, and uses changed certificate files.
     ///
-    /// At the first start, the worker waits while a file cannot be read, or while a certificate is not valid at the current time,
-    /// because the clock can be wrong after a boot. The engine shuts down after any other problem with the files. After a later
-    /// start, the worker keeps the previous identity instead.
+    /// At the first start, the worker waits while a file cannot be read, or while a certificate is not valid at the
+    /// current time, because the clock can be wrong after a boot. The engine shuts down after any other problem with
+    /// the files. After a later start, the worker keeps the previous identity instead.
     package static func identity(last: LastIdentity, tls: @escaping @Sendable () -> TLSSettings) -> Manifold {
         Manifold(.identity, needs: .dataDirectory) { directory in
             let identity = try last.load(from: directory)

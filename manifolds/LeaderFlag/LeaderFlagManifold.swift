@@ -11,8 +11,8 @@ extension Manifold {
             $0.flag
         }
         .readiness(.signalled)
-        // After repeated changes of the leader, the engine delays the restart. Keep the delay short, because without the flag,
-        // no worker of the leader runs.
+        // After repeated changes of the leader, the engine delays the restart. Keep the delay short, because without
+        // the flag, no worker of the leader runs.
         .restart(RestartPolicy(maximumDelay: .seconds(1)))
     }
 }

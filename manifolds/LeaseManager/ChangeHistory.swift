@@ -76,7 +76,8 @@ struct ChangeHistory: Sendable {
         return (entry.events, gap)
     }
 
-    /// Removes old changes of the busiest models. Each model can keep an equal share, plus what the less busy models do not need.
+    /// Removes old changes of the busiest models. Each model can keep an equal share, plus what the less busy models do
+    /// not need.
     private mutating func makeSpace() {
         var free = self.limit - self.limit / 16
         let names = self.models.sorted { $0.value.weight < $1.value.weight }.map(\.key)

@@ -150,7 +150,8 @@ final class LeaseManagerWorker: Worker, LeaseService {
         for key in self.waiters.takeUnconfirmedKeys() { self.askLeaderWhetherFree(key) }
     }
 
-    /// If this controller cannot serve, ends the calls of its clients with `tryAgain`, so that they use another controller.
+    /// If this controller cannot serve, ends the calls of its clients with `tryAgain`, so that they use another
+    /// controller.
     private func redirectClients() {
         let health = ControllerHealth(raft: self.raft.current, monitor: self.monitor?.current)
         if health.endsWaits {

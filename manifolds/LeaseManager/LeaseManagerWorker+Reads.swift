@@ -7,7 +7,8 @@ import HoldfastUtilities
 extension LeaseManagerWorker {
     func check(_ keys: [LeaseKey], timeout: Duration) async throws -> [LeaseRecord?] {
         let raft = try await self.currentReplica(timeout: timeout)
-        // Acquire the lock separately for each lease. Counting the candidates of all leases under one lock would delay Raft.
+        // Acquire the lock separately for each lease. Counting the candidates of all leases under one lock would delay
+        // Raft.
         return keys.map { key in
             raft.read { state in
                 guard let lease = state.lease(key) else {
@@ -53,8 +54,8 @@ extension LeaseManagerWorker {
         return Array((held + free).sorted { $0.key < $1.key }.prefix(query.limit))
     }
 
-    /// Waits until the local replica is up to date. Throws if the task was cancelled or the time-out has passed by then, so that
-    /// the caller does not compute an answer that the client no longer needs.
+    /// Waits until the local replica is up to date. Throws if the task was cancelled or the time-out has passed by
+    /// then, so that the caller does not compute an answer that the client no longer needs.
     func currentReplica(timeout: Duration) async throws -> any RaftService {
         try Task.checkCancellation()
         let deadline = self.now + min(max(timeout, .zero), Outbox.longestTimeout)

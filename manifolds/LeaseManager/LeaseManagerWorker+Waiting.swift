@@ -37,10 +37,11 @@ extension LeaseManagerWorker {
         if current.map({ condition.isMet(by: $0, of: key) }) ?? true { self.askLeaderWhetherFree(key, for: number) }
     }
 
-    /// Asks the leader who holds a lease, and wakes the clients whose wait is over according to the answer; see `WaitQueue`.
+    /// Asks the leader who holds a lease, and wakes the clients whose wait is over according to the answer; see
+    /// `WaitQueue`.
     ///
-    /// - Parameter number: the only client to wake. `nil` means all clients that wait at the time of this call. For clients that begin to wait later, the
-    ///   answer may be too old.
+    /// - Parameter number: the only client to wake. `nil` means all clients that wait at the time of this call. For
+    ///   clients that begin to wait later, the answer may be too old.
     func askLeaderWhetherFree(_ key: LeaseKey, for number: UInt64? = nil) {
         let numbers = number.map { $0...$0 } ?? 0...self.waiters.lastNumber
         self.whenCurrent(deadline: self.now + Outbox.longestTimeout) { result in
@@ -54,8 +55,8 @@ extension LeaseManagerWorker {
     func followEvents(of raft: any RaftService) async {
         // Subscribe before the first lookup, so that no event is missed.
         let events = raft.events { entry in
-            // If no client has to be notified, storing a few changes takes less time than waking this task. Do not ask `waiters` and
-            // `watchers`, because clients can hold their locks for a long time.
+            // If no client has to be notified, storing a few changes takes less time than waking this task. Do not ask
+            // `waiters` and `watchers`, because clients can hold their locks for a long time.
             let isQuiet =
                 self.eventRequests.load(ordering: .sequentiallyConsistent)
                 == self.quietRequests.load(ordering: .sequentiallyConsistent)
@@ -74,8 +75,8 @@ extension LeaseManagerWorker {
         }
     }
 
-    /// Returns the leases of the events. For a revoked lease, also returns the session of its holder, because the version
-    /// of this session may have changed.
+    /// Returns the leases of the events. For a revoked lease, also returns the session of its holder, because the
+    /// version of this session may have changed.
     private static func keys(changedBy events: [LeaseEvent]) -> Set<LeaseKey> {
         var keys = Set(events.map(\.key))
         for case .revoked(let key, let holder, _) in events {
@@ -115,13 +116,15 @@ extension LeaseManagerWorker {
         }
     }
 
-    /// Whether a cursor lies beyond the end of this cluster's log. Asks the leader if the local replica has not reached it.
+    /// Whether a cursor lies beyond the end of this cluster's log. Asks the leader if the local replica has not reached
+    /// it.
     private func isFromAnotherCluster(_ cursor: WatchCursor, timeout: Duration) async throws -> Bool {
         if let reached = self.raft.current?.status.cursor, cursor <= reached { return false }
         let raft = try await self.currentReplica(timeout: timeout)
         let base = raft.read { $0.cursorBase }
         guard cursor.index > base else { return false }
-        // Ask Raft itself instead of reading its status, because Raft publishes the status only after it has completed the read. If Raft has stopped, the status is final.
+        // Ask Raft itself instead of reading its status, because Raft publishes the status only after it has completed
+        // the read. If Raft has stopped, the status is final.
         return await withCheckedContinuation { continuation in
             raft.whenApplied(cursor.index - base - 1, deadline: self.now) {
                 continuation.resume(returning: !$0 && cursor > raft.status.cursor)
@@ -129,7 +132,8 @@ extension LeaseManagerWorker {
         }
     }
 
-    /// Reads the next part of the history, or waits for a change. An answer without changes has the cursor for the next call.
+    /// Reads the next part of the history, or waits for a change. An answer without changes has the cursor for the next
+    /// call.
     private func nextAnswer(_ query: WatchQuery, deadline: Uptime) async throws -> WatchAnswer {
         self.eventRequests.add(1, ordering: .sequentiallyConsistent)
         let answer = FirstResult<WatchAnswer>()

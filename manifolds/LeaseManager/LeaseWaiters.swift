@@ -69,7 +69,8 @@ final class LeaseWaiters: Sendable {
 
     /// Wakes clients after a lookup of their leases. Nil means that a lease is free.
     ///
-    /// - Parameter numbers: the clients that may be woken. For clients that began to wait later, the lookup may be too old.
+    /// - Parameter numbers: the clients that may be woken. For clients that began to wait later, the lookup may be too
+    ///   old.
     func update(_ leases: [(key: LeaseKey, lease: Lease?)], numbers: ClosedRange<UInt64> = 0...UInt64.max) {
         self.change { state in
             leases.flatMap { state.queue.wake($0, heldAs: $1, numbers: numbers) }
@@ -94,7 +95,8 @@ final class LeaseWaiters: Sendable {
 
     func removeAbandoned() { self.change { $0.queue.removeAbandoned() } }
 
-    /// Ends the waits of holders and standbys if a controller was added since the last call. These clients make few other calls, so they need the response to the wait to learn the new controller's address in time.
+    /// Ends the waits of holders and standbys if a controller was added since the last call. These clients make few
+    /// other calls, so they need the response to the wait to learn the new controller's address in time.
     func update(lastMemberID id: UInt64) {
         self.change { state in
             let previous = state.lastMemberID ?? id

@@ -4,7 +4,8 @@ import HoldfastUtilities
 
 /// The clients that watch for changes of holders, and the history of changes. Thread-safe.
 ///
-/// When a change occurs, a waiting watch receives only the cursor just before that change. The watch's own task then reads the changes, so large answers do not delay other accounts.
+/// When a change occurs, a waiting watch receives only the cursor just before that change. The watch's own task then
+/// reads the changes, so large answers do not delay other accounts.
 final class LeaseWatchers: Sendable {
     typealias Completion = @Sendable (Result<WatchAnswer, LeaseServiceError>) -> Void
 

@@ -136,7 +136,8 @@ final class OutboxRunner: Sendable {
         if deadline > now {
             self.timer.arm(deadline) { self.send() }
         } else if let eventLoop = MultiThreadedEventLoopGroup.currentEventLoop {
-            // The event loop first handles the other requests that have arrived, so that their operations are sent together.
+            // The event loop first handles the other requests that have arrived, so that their operations are sent
+            // together.
             eventLoop.execute { self.send() }
         } else {
             self.send()

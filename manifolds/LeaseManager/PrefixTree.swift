@@ -1,4 +1,5 @@
-/// The watches of one model and namespace, in a radix tree of their prefixes. So the time to find the watches that match a lease depends on the length of the lease's name, and not on the number of watches.
+/// The watches of one model and namespace, in a radix tree of their prefixes. So the time to find the watches that
+/// match a lease depends on the length of the lease's name, and not on the number of watches.
 struct PrefixTree: Sendable {
     /// The bytes between the parent and this node.
     private var label: ArraySlice<UInt8> = []

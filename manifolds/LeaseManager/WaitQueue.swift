@@ -59,7 +59,8 @@ struct WaitQueue: Sendable {
 
     private var queues: [LeaseKey: Queue] = [:]
     private var deadlines = TimerHeap<(key: LeaseKey, number: UInt64)>()
-    /// The cancellation tokens of the waiters, and how many waiters have each of them. Waiters of one connection share a token.
+    /// The cancellation tokens of the waiters, and how many waiters have each of them. Waiters of one connection share
+    /// a token.
     private var tokens: [ObjectIdentifier: (token: CancellationToken, waiters: Int)] = [:]
     /// The leases that `removeAbandoned` still has to check.
     private var uncheckedKeys: [LeaseKey] = []
@@ -117,7 +118,8 @@ struct WaitQueue: Sendable {
 
     // MARK: Waking
 
-    /// Wakes the clients with these numbers if the lease is free or meets their condition. `lease` is nil if it is free.
+    /// Wakes the clients with these numbers if the lease is free or meets their condition. `lease` is nil if it is
+    /// free.
     mutating func wake(_ key: LeaseKey, heldAs lease: Lease?, numbers: ClosedRange<UInt64> = 0...UInt64.max)
         -> [Delivery]
     {

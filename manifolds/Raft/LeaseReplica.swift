@@ -82,7 +82,8 @@ struct LeaseMachine: ReplicatedStateMachine {
         var timeBefore: GlobalTime
         /// The global time after the log entry was applied.
         var timeAfter: GlobalTime
-        /// The state for the next digest. Every replica captures it at the same entry: the first entry of each `digestInterval`.
+        /// The state for the next digest. Every replica captures it at the same entry: the first entry of each
+        /// `digestInterval`.
         var stateToCompare: FrozenState?
     }
 

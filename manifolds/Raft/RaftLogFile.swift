@@ -26,7 +26,8 @@ package enum RaftLogFile {
         )
     }
 
-    /// Opens the log and reads it. Creates an empty log at the first start after the controller has joined. Blocks the calling thread.
+    /// Opens the log and reads it. Creates an empty log at the first start after the controller has joined. Blocks the
+    /// calling thread.
     package static func open(in directory: DataDirectory, _ identity: ControllerIdentity, keeping bytes: Int = .max)
         throws -> (
             SQLiteLogStore, DurableState

@@ -15,8 +15,9 @@ package struct RaftOptions: Sendable, Hashable {
     /// snapshot. If the last snapshot was larger than this, the total size must reach the size of that snapshot.
     package var snapshotBytes: Int
     /// The maximum number of entries that stay in the log after a snapshot. Followers that are slightly behind can then
-    /// receive these entries instead of the whole snapshot. Use more than `snapshotThreshold`. Otherwise, when a follower has
-    /// received a snapshot, the entries after it may already be missing, and the follower needs the next snapshot.
+    /// receive these entries instead of the whole snapshot. Use more than `snapshotThreshold`. Otherwise, when a
+    /// follower has received a snapshot, the entries after it may already be missing, and the follower needs the next
+    /// snapshot.
     package var trailingEntries: Int
     /// The maximum total size of the entries that stay in the log after a snapshot, in bytes.
     package var trailingBytes: Int

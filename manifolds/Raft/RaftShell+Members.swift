@@ -178,8 +178,8 @@ struct RaftAdministrator: RaftAdministration {
         }
     }
 
-    /// Runs `body` on Raft's event loop, and returns the value that it passes to its second argument. Returns `otherwise` if Raft has
-    /// stopped.
+    /// Runs `body` on Raft's event loop, and returns the value that it passes to its second argument. Returns
+    /// `otherwise` if Raft has stopped.
     private func ask<Value: Sendable>(
         otherwise: Value,
         _ body: @escaping @Sendable (RaftShell, @escaping (Value) -> Void) -> Void

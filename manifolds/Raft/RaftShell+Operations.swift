@@ -81,7 +81,8 @@ extension RaftShell {
         batch?.submissions.reply(output.results, index: index)
     }
 
-    /// Computes the digest of `state` on the snapshot thread. Does nothing while an earlier digest is still being computed.
+    /// Computes the digest of `state` on the snapshot thread. Does nothing while an earlier digest is still being
+    /// computed.
     private func computeDigest(of state: FrozenState, at index: LogIndex) {
         guard !self.isClosed, !exchange(&self.isComputingDigest, with: true) else { return }
         self.parts.snapshots.runIfActive(eventLoop: self.parts.eventLoop) { state.digest }.assumeIsolated().whenSuccess

@@ -42,7 +42,8 @@ final class RaftShell {
         var halted: (NodeHalt) -> Void
         /// Called with the committed configuration when it has changed.
         var membersChanged: (ClusterConfiguration) -> Void = { _ in }
-        /// Records which entries the other controllers have stored. Also contains the last entry that they expect this controller to have.
+        /// Records which entries the other controllers have stored. Also contains the last entry that they expect this
+        /// controller to have.
         var starts: StartHistory?
         /// Whether messages can be sent to a controller now.
         var isConnected: (ServerID) -> Bool = { _ in true }
@@ -176,8 +177,8 @@ final class RaftShell {
         self.perform()
     }
 
-    /// Records the last committed entry that each controller has stored. Any event can commit an entry, including the end of this
-    /// controller's own write.
+    /// Records the last committed entry that each controller has stored. Any event can commit an entry, including the
+    /// end of this controller's own write.
     private func recordStoredEntries() {
         guard let starts = self.parts.starts else { return }
         for server in self.node.configuration.servers {
@@ -197,7 +198,8 @@ final class RaftShell {
             guard case .appendEntries = message else { return }
             for next in self.waitingForDisk.removeValue(forKey: peer) ?? [] { self.send(next, to: peer) }
         case .failed(let reason):
-            // If this was a write of the term and vote, later actions have waited for it. Those actions must not be performed after the write has failed, so remove them.
+            // If this was a write of the term and vote, later actions have waited for it. Those actions must not be
+            // performed after the write has failed, so remove them.
             self.isSaving = false
             let halts = self.actions.compactMap { if case .halt(let halt) = $0 { halt } else { nil } }
             self.actions.removeAll()
@@ -243,7 +245,8 @@ final class RaftShell {
         self.armTimer()
     }
 
-    /// Performs the waiting actions that neither write nor send anything. A leader whose disk hangs can then still step down.
+    /// Performs the waiting actions that neither write nor send anything. A leader whose disk hangs can then still step
+    /// down.
     private func performReports() {
         for action in exchange(&self.actions, with: []) {
             switch action {
@@ -288,9 +291,11 @@ final class RaftShell {
 
     func send(_ message: Message, to peer: ServerID) {
         if case .appendEntries = message {
-            // Do not read entries for a peer that cannot receive them. The node sends the entries again with a later heartbeat.
+            // Do not read entries for a peer that cannot receive them. The node sends the entries again with a later
+            // heartbeat.
             if message.lacksData, !self.parts.isConnected(peer) { return }
-            // The peer would reject entries that arrive before earlier entries, so later messages wait here. If too many are waiting, further messages are dropped.
+            // The peer would reject entries that arrive before earlier entries, so later messages wait here. If too
+            // many are waiting, further messages are dropped.
             if let count = self.waitingForDisk[peer]?.count {
                 if count < 1_024 { self.waitingForDisk[peer]?.append(message) }
                 return

@@ -15,7 +15,8 @@ struct RaftThreads: Sendable {
         self.snapshots.start()
         self.snapshots.submit { state in
             guard case .active = state else { return }
-            // Lower the priority of the snapshot thread, because clients wait for Raft's event loop, but not for snapshots.
+            // Lower the priority of the snapshot thread, because clients wait for Raft's event loop, but not for
+            // snapshots.
             lowerThreadPriority(niceness: 5)
         }
     }

@@ -10,11 +10,13 @@ struct Stability {
     private static let shortestStall = Duration.seconds(1)
     /// How long a controller must work after an interruption.
     private static let recovery = Duration.seconds(6)
-    /// Two interruptions within this time count as a loop of crashes or stalls. To become stable, the controller must then work for longer than it did between the two interruptions.
+    /// Two interruptions within this time count as a loop of crashes or stalls. To become stable, the controller must
+    /// then work for longer than it did between the two interruptions.
     private static let longestLoop = Duration.seconds(60)
 
     private var lastObservation: Uptime
-    /// `end` is when the latest interruption ended. `loop` is the time between the two latest interruptions, or zero if they do not count as a loop.
+    /// `end` is when the latest interruption ended. `loop` is the time between the two latest interruptions, or zero if
+    /// they do not count as a loop.
     private var interruption: (end: Uptime, loop: Duration)?
     private var wasStalled = false
 

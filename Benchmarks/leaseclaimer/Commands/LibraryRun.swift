@@ -4,13 +4,15 @@ import HoldfastLoadReport
 import HoldfastUtilities
 import NIOCore
 
-/// Generates load with the client library. Each contender is a task that calls `withLease`, and keeps the lease until the end of the run.
+/// Generates load with the client library. Each contender is a task that calls `withLease`, and keeps the lease until
+/// the end of the run.
 struct LibraryRun: Sendable {
     struct Plan: Sendable, Hashable {
         var claimTime: TimeAmount
     }
 
-    /// The maximum number of contenders that share a client. Each contender needs one of a connection's 16,384 waits. The remaining capacity is for waits that the library has cancelled.
+    /// The maximum number of contenders that share a client. Each contender needs one of a connection's 16,384 waits.
+    /// The remaining capacity is for waits that the library has cancelled.
     private static let contendersPerClient = 8_000
 
     private let options: LoadOptions
@@ -39,7 +41,8 @@ struct LibraryRun: Sendable {
 
     /// Generates the load for the duration in the options, or until Ctrl-C. Calls `progress` about once a second.
     ///
-    /// - Throws: `LeaseClientError` if a client cannot connect, or if the cluster rejects a contender's claim as invalid.
+    /// - Throws: `LeaseClientError` if a client cannot connect, or if the cluster rejects a contender's claim as
+    ///   invalid.
     @concurrent
     func run(progress: (LoadResult.Second) -> Void) async throws -> LoadResult {
         try await self.connect()
@@ -68,7 +71,8 @@ struct LibraryRun: Sendable {
 
     // MARK: Contenders
 
-    /// Starts an unstructured task for each contender. A task group would need minutes to end, because Swift searches the list of all children each time a child ends.
+    /// Starts an unstructured task for each contender. A task group would need minutes to end, because Swift searches
+    /// the list of all children each time a child ends.
     private func startContenders(from start: Instant) async throws {
         for lease in 0..<self.options.leases {
             let begin =

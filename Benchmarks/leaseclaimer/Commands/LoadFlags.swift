@@ -65,7 +65,8 @@ struct LoadFlags: ParsableArguments {
     @Option(help: "The duration of each step.")
     var stepTime = DurationArgument(milliseconds: 300_000)
 
-    /// This flag is allowed only in an open loop. It changes nothing there, because an open loop always ignores the delays that controllers recommend.
+    /// This flag is allowed only in an open loop. It changes nothing there, because an open loop always ignores the
+    /// delays that controllers recommend.
     @Flag(help: .hidden)
     var noObeyHints = false
 

@@ -64,7 +64,8 @@ struct RunCommand: AsyncParsableCommand {
                 result = try await LibraryRun(options, accounts: accounts.isEmpty ? [.loadFromEnvironment()] : accounts)
                     .run(progress: progress)
             } else {
-                // Like Juju's tool, the units skip the check of certificates to save time. They do so only if all controllers are on this machine, so that the token never leaves it.
+                // Like Juju's tool, the units skip the check of certificates to save time. They do so only if all
+                // controllers are on this machine, so that the token never leaves it.
                 let configuration = try ClientConfiguration.loadFromEnvironment()
                 let isLocal = try configuration.controllers.allSatisfy { try HostAndPort($0).host == "127.0.0.1" }
                 let target = try LoadTarget(configuration, checksCertificates: !(self.juju.isUsed && isLocal))

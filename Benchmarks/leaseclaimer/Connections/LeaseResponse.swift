@@ -31,7 +31,8 @@ struct Answer: Sendable, Hashable {
 }
 
 extension [Answer] {
-    /// Calls `body` once for each series of answers with the same outcome and reason, with the first answer and the length of the series.
+    /// Calls `body` once for each series of answers with the same outcome and reason, with the first answer and the
+    /// length of the series.
     ///
     /// The answers of a bulk call usually form one series, and counting them together is much faster.
     func forEachSeries(_ body: (Answer, _ count: Int) -> Void) {

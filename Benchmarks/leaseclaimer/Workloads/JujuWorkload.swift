@@ -47,7 +47,8 @@ final class JujuWorkload: Workload {
 
     var isDone: Bool { self.active == 0 }
 
-    /// After the end of the run, a leadership also counts as lost if it has expired and no answer has reported the loss.
+    /// After the end of the run, a leadership also counts as lost if it has expired and no answer has reported the
+    /// loss.
     var statistics: Statistics {
         guard let end = self.endTime else { return self.counted }
         let margin = self.plan.claimTime - SafeTime.of(self.plan.claimTime)
@@ -61,7 +62,8 @@ final class JujuWorkload: Workload {
     func start(at start: Instant, now: Instant) {
         self.counted = Statistics(startingAt: start)
         let (leases, units) = (self.loop.options.leases, self.plan.unitsPerLease)
-        // The first unit of an application usually becomes its leader. The random order spreads the leaders over the controllers.
+        // The first unit of an application usually becomes its leader. The random order spreads the leaders over the
+        // controllers.
         let order = (0..<leases).flatMap { lease in
             (lease * units..<(lease + 1) * units).shuffled(using: &self.loop.random)
         }
@@ -145,7 +147,8 @@ final class JujuWorkload: Workload {
             self.counted.endGap(at: now)
         case .extended:
             slot.safeUntil = slot.began + safeTime
-            // Do not count a failure if the options make every unit renew after its safe time, because the cluster is not the cause then.
+            // Do not count a failure if the options make every unit renew after its safe time, because the cluster is
+            // not the cause then.
             if let previousEnd, now > previousEnd, self.plan.renewTime < safeTime { self.counted.extendsFailed += 1 }
             self.counted.extendsGranted += 1
             self.counted.endGap(at: now)

@@ -9,8 +9,8 @@ final class OpenWorkload: Workload {
         /// The number of operations per second. If it is always 0, each answer causes the next call.
         var schedule: RateSchedule
         var mix: OperationMix
-        /// The duration of the leases that are claimed before the measurement and extended during it. Critical operations
-        /// (see `OperationMix`) claim leases with the same duration.
+        /// The duration of the leases that are claimed before the measurement and extended during it. Critical
+        /// operations (see `OperationMix`) claim leases with the same duration.
         var claimTime: TimeAmount
         /// The duration of the new leases that are claimed during the measurement.
         var newLeaseDuration: TimeAmount
@@ -138,7 +138,8 @@ final class OpenWorkload: Workload {
         } else {
             while let due = self.arrivals?.next, due <= now {
                 self.arrivals?.removeFirst()
-                // Send a large call immediately. Otherwise its latency would include the time to create the later calls.
+                // Send a large call immediately. Otherwise its latency would include the time to create the later
+                // calls.
                 if self.offer(due, now), self.bulk >= Self.largeCall { self.loop.flushConnections() }
             }
             guard let next = self.arrivals?.next else { return }

@@ -3,7 +3,8 @@ name: holdfast
 
 x-controller: &controller
   image: localhost/holdfast
-  # Without a profile, a plain `docker compose up` would restart all controllers at once. Use ./restart-controllers instead.
+  # Without a profile, a plain `docker compose up` would restart all controllers at once. Use ./restart-controllers
+  # instead.
   profiles: [controllers]
   command: [holdfastd, run]
   environment:

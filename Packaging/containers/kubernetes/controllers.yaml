@@ -26,7 +26,8 @@ spec:
   replicas: 3
   serviceName: holdfast
   podManagementPolicy: Parallel
-  # A rolling update would ignore the disruption budget, and could stop a second controller. Use ./restart-controllers instead.
+  # A rolling update would ignore the disruption budget, and could stop a second controller. Use ./restart-controllers
+  # instead.
   updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector:
     matchLabels: {app.kubernetes.io/name: holdfast}
@@ -94,7 +95,8 @@ spec:
         resources:
           requests: {storage: 4Gi}
 ---
-# The script ./admin runs its commands in this pod, which reaches all controllers. The pod has no credentials between commands.
+# The script ./admin runs its commands in this pod, which reaches all controllers. The pod has no credentials between
+# commands.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: holdfast-admin, namespace: holdfast}

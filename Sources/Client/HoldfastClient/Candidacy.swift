@@ -14,11 +14,13 @@ package struct HostCheck: Sendable {
     }
 }
 
-/// Competes for the leases of a service, so that the healthy hosts get them. `lease run`, elections and agents all use this type to wait for their leases.
+/// Competes for the leases of a service, so that the healthy hosts get them. `lease run`, elections and agents all use
+/// this type to wait for their leases.
 ///
 /// A host does not compete while it fails its check, and has no priority until its penalty has ended.
 package struct Candidacy: Sendable {
-    /// A function that waits for all leases of the service, until the deadline if there is one. If the function throws, it holds none of the leases.
+    /// A function that waits for all leases of the service, until the deadline if there is one. If the function throws,
+    /// it holds none of the leases.
     package typealias Claim = @Sendable (Contender, _ deadline: ContinuousClock.Instant?) async throws -> [HeldLease]
 
     private static let checkInterval = Duration.seconds(1)
@@ -47,7 +49,8 @@ package struct Candidacy: Sendable {
         self.deadline = deadline
     }
 
-    /// Calls `claim` until it returns the leases. Throws the errors of `claim`, or `timedOut` if the host still fails its check at the deadline.
+    /// Calls `claim` until it returns the leases. Throws the errors of `claim`, or `timedOut` if the host still fails
+    /// its check at the deadline.
     package func hold(_ claim: @escaping Claim) async throws -> [HeldLease] {
         var ordinary = self.contender
         (ordinary.priority, ordinary.requestsHandover) = (0, false)
@@ -66,7 +69,8 @@ package struct Candidacy: Sendable {
         }
     }
 
-    /// Calls `claim` if the host passes its check. Otherwise, or as soon as the check fails, waits for a repair and returns nil.
+    /// Calls `claim` if the host passes its check. Otherwise, or as soon as the check fails, waits for a repair and
+    /// returns nil.
     private func attempt(_ claim: @escaping Claim, as contender: Contender, until limit: ContinuousClock.Instant?)
         async throws -> [HeldLease]?
     {

@@ -15,8 +15,8 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
     public var account: String
     /// The secret token of the account.
     public var token: String
-    /// The name or UUID of the model whose leases the client uses by default. If this is empty, the client uses the account's
-    /// default model.
+    /// The name or UUID of the model whose leases the client uses by default. If this is empty, the client uses the
+    /// account's default model.
     public var model: String
 
     enum CodingKeys: String, CodingKey {
@@ -81,7 +81,8 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
 
     /// Reads and checks the file that the environment variable `HOLDFAST_CONFIG` names.
     ///
-    /// Without the variable, uses the first `client.json` in `~/.config/holdfast`, `/etc/holdfast` and `/var/lib/holdfast`.
+    /// Without the variable, uses the first `client.json` in `~/.config/holdfast`, `/etc/holdfast` and
+    /// `/var/lib/holdfast`.
     ///
     /// - Throws: `LeaseClientError` with the code `configuration`.
     public static func loadFromEnvironment() throws(LeaseClientError) -> ClientConfiguration {
@@ -165,7 +166,8 @@ extension ClientConfiguration {
         try NIOSSLCertificate.fromPEMBytes(Array(self.caCertificate.utf8))
     }
 
-    /// Whether the client trusts only the cluster's own certificate authorities. Certificates that these have issued are valid for any address.
+    /// Whether the client trusts only the cluster's own certificate authorities. Certificates that these have issued
+    /// are valid for any address.
     package var trustsOnlyCluster: Bool {
         (try? self.authorities().allSatisfy { try $0.toDERBytes().contains("Holdfast cluster ".utf8) }) ?? false
     }
@@ -192,7 +194,8 @@ extension ClientConfiguration {
 package func rewriteText(_ text: [UInt8], at path: String, newMode: Int) throws {
     let file = open(path, O_WRONLY | O_CLOEXEC | (access(path, F_OK) == 0 ? 0 : O_CREAT | O_EXCL), mode_t(newMode))
     defer { close(file) }
-    // Only white space is added or removed before and after the main write, so the file stays valid if the disk is full.
+    // Only white space is added or removed before and after the main write, so the file stays valid if the disk is
+    // full.
     let size = max(Int(lseek(file, 0, SEEK_END)), 0)
     let spaces = [UInt8](repeating: UInt8(ascii: " "), count: abs(text.count - size))
     let padded = text.count < size ? text + spaces : text
@@ -203,7 +206,8 @@ package func rewriteText(_ text: [UInt8], at path: String, newMode: Int) throws 
 }
 
 extension LeaseClient {
-    /// Reads the default configuration file every two seconds until the task is cancelled, and uses its new addresses and tokens.
+    /// Reads the default configuration file every two seconds until the task is cancelled, and uses its new addresses
+    /// and tokens.
     package func followConfigurationFile(clock: some Clock<Duration>) async throws {
         while true {
             try await clock.sleep(for: .seconds(2))

@@ -6,20 +6,23 @@ import NIOPosix
 
 /// The thread on which a client extends leases, connects to controllers and cancels work. Thread-safe.
 ///
-/// A program can occupy all of Swift's threads and SwiftNIO's shared event loops, for example with long computations. The client must
-/// still meet its deadlines, so it uses neither. `Task.sleep` also needs Swift's threads; see `findings/task-sleep-needs-global-pool.sh`.
+/// A program can occupy all of Swift's threads and SwiftNIO's shared event loops, for example with long computations.
+/// The client must still meet its deadlines, so it uses neither. `Task.sleep` also needs Swift's threads; see
+/// `findings/task-sleep-needs-global-pool.sh`.
 final class ClientLoop: TaskExecutor {
     private static let all = Locked<(loops: [ClientLoop], turn: Int)>(([], 0))
     /// The loop that cancels work when its lease runs out. It sends no requests, so no backlog can delay it.
     static let deadlines = ClientLoop()
 
     let eventLoop: any EventLoop
-    /// Stores the timers of this loop. Most of them are cancelled long before they are due, and SwiftNIO would search all of its own timers for each cancellation.
+    /// Stores the timers of this loop. Most of them are cancelled long before they are due, and SwiftNIO would search
+    /// all of its own timers for each cancellation.
     private let timers: Timers
     private let steps = StepQueue()
     private let handshakes = Locked<[String: HandshakeQueue<FirstResult<Void>>]>([:])
 
-    /// Returns the loop for a new client. Clients share loops if there are more clients than cores. The threads never end.
+    /// Returns the loop for a new client. Clients share loops if there are more clients than cores. The threads never
+    /// end.
     static func next() -> ClientLoop {
         Self.all.withLock { all in
             if all.loops.count < System.coreCount { all.loops.append(ClientLoop()) }
@@ -39,7 +42,8 @@ final class ClientLoop: TaskExecutor {
         self.eventLoop.execute { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
     }
 
-    /// Starts a task on this loop. `body` must not call code of the program that uses the client, because that code could block the loop.
+    /// Starts a task on this loop. `body` must not call code of the program that uses the client, because that code
+    /// could block the loop.
     @discardableResult
     func start(_ body: @escaping @Sendable () async -> Void) -> Task<Void, Never> {
         Task.detached(executorPreference: self) { await body() }
@@ -61,7 +65,8 @@ final class ClientLoop: TaskExecutor {
         self.steps.add(step, isHolder: isHolder, on: self.eventLoop)
     }
 
-    /// Waits for a turn to connect to `address`, and then calls `connect`; see `HandshakeQueue`. `connect` can throw `CancellationError` to give the turn to the next caller.
+    /// Waits for a turn to connect to `address`, and then calls `connect`; see `HandshakeQueue`. `connect` can throw
+    /// `CancellationError` to give the turn to the next caller.
     func handshake(with address: String, _ connect: @Sendable () async throws -> ControllerConnection) async throws
         -> ControllerConnection
     {

@@ -3,7 +3,8 @@ import Dispatch
 import HoldfastUtilities
 import Logging
 
-/// Writes the log lines and records the metrics of a client. Thread-safe. `docs/leases/client.md` describes the metrics.
+/// Writes the log lines and records the metrics of a client. Thread-safe. `docs/leases/client.md` describes the
+/// metrics.
 final class ClientMonitor: Sendable {
     /// Discards everything.
     static let none = ClientMonitor(logger: nil, metrics: NOOPMetricsHandler.instance)

@@ -10,14 +10,16 @@ extension [ControllerStatus] {
         guard let leader = self.leader else {
             return "no leader answers: start a majority of the controllers, and check the network"
         }
-        // If the leader sends no reports, its followers cannot detect that it is broken. Then use only the leader's own status.
+        // If the leader sends no reports, its followers cannot detect that it is broken. Then use only the leader's own
+        // status.
         let informed = leader.missingLinks == nil ? [leader] : self
         guard !informed.contains(where: { $0.canServe && $0.role != "standby" }) else { return nil }
         let cause = leader.problem ?? "it is not ready"
         return "the cluster cannot grant leases: repair the leader \(leader.address), because \(cause)"
     }
 
-    /// A message that lists the addresses of each cluster, if the controllers belong to more than one cluster. Nil otherwise.
+    /// A message that lists the addresses of each cluster, if the controllers belong to more than one cluster. Nil
+    /// otherwise.
     package var clusterConflict: String? {
         let clusters = Dictionary(grouping: self.filter { $0.clusterID != nil }, by: \.clusterID)
         guard clusters.count > 1 else { return nil }

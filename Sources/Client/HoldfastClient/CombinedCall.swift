@@ -4,7 +4,9 @@ import NIOCore
 
 /// Operations of different leases that a client sends as one call.
 ///
-/// The operations have the same method and time limit, because the response is sent only when the slowest operation has finished. For the same reason, each extension gets its own call, and shares only the write to the socket: an overloaded leader delays extensions that are early or cannot succeed.
+/// The operations have the same method and time limit, because the response is sent only when the slowest operation has
+/// finished. For the same reason, each extension gets its own call, and shares only the write to the socket: an
+/// overloaded leader delays extensions that are early or cannot succeed.
 struct CombinedCall: Sendable {
     struct Kind: Equatable {
         let method: String
@@ -19,15 +21,16 @@ struct CombinedCall: Sendable {
         let item: JSONValue
         let completion: @Sendable (Result<LeaseResult, any Error>) -> Void
 
-        /// An upper limit for the size of a valid item. Each member has 6 bytes of punctuation, a number has up to 16 digits, and
-        /// escapes can double the length of a text.
+        /// An upper limit for the size of a valid item. Each member has 6 bytes of punctuation, a number has up to 16
+        /// digits, and escapes can double the length of a text.
         var bytes: Int {
             self.item.object?.members.reduce(0) { $0 + $1.key.utf8.count + 6 + 2 * ($1.value.string?.utf8.count ?? 8) }
                 ?? 0
         }
     }
 
-    /// The size limit of a combined call, in bytes. Every controller accepts this size, even a controller of release 0.8 with the smallest limit.
+    /// The size limit of a combined call, in bytes. Every controller accepts this size, even a controller of release
+    /// 0.8 with the smallest limit.
     static let mostBytes = 8_000
 
     let kind: Kind

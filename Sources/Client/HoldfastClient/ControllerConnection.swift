@@ -170,7 +170,8 @@ public final class ControllerConnection: Sendable {
 
     /// Calls a method of the `Lease` facade.
     ///
-    /// - Parameter wait: the time limit that is sent to the controller, for processing the call or for waiting for an event.
+    /// - Parameter wait: the time limit that is sent to the controller, for processing the call or for waiting for an
+    ///   event.
     func callLeases(_ method: String, _ params: JSONObject, wait: Duration) async throws -> JSONValue {
         try await self.call(
             facade: "Lease",
@@ -211,13 +212,14 @@ public final class ControllerConnection: Sendable {
         return .object(params)
     }
 
-    /// Asks for the global time, which a new operation needs for its `notAfter`. The response to any `Check` contains it.
+    /// Asks for the global time, which a new operation needs for its `notAfter`. The response to any `Check` contains
+    /// it.
     func updateGlobalTime(wait: Duration) async throws {
         _ = try await self.callLeases("Check", ["leases": []], wait: wait)
     }
 
-    /// Calls a method that waits for an event. If the client changes to another controller in the meantime, the call fails
-    /// with a temporary error.
+    /// Calls a method that waits for an event. If the client changes to another controller in the meantime, the call
+    /// fails with a temporary error.
     func poll(_ method: String, _ params: JSONObject, wait: Duration) async throws -> JSONValue {
         let poll = self.loop.task { try await self.callLeases(method, params, wait: wait) }
         self.polls.withLock { _ = $0.insert(poll) }
@@ -233,7 +235,9 @@ public final class ControllerConnection: Sendable {
         }
     }
 
-    /// Cancels the waits and watches, but at most once a minute. The controller stores cancelled calls until their time limit. If the client changed its controller often, these calls would otherwise use up the connection's limit for waits.
+    /// Cancels the waits and watches, but at most once a minute. The controller stores cancelled calls until their time
+    /// limit. If the client changed its controller often, these calls would otherwise use up the connection's limit for
+    /// waits.
     func cancelPolls() {
         let isAllowed = self.nextCancellation.withLock { $0 <= .now }
         guard isAllowed else { return }
@@ -241,7 +245,8 @@ public final class ControllerConnection: Sendable {
         for poll in self.polls.withLock({ $0 }) { poll.cancel() }
     }
 
-    /// Whether the connection is open, and no call has timed out while the controller was silent. `isOpen` is not enough, because a broken connection can stay open for minutes.
+    /// Whether the connection is open, and no call has timed out while the controller was silent. `isOpen` is not
+    /// enough, because a broken connection can stay open for minutes.
     var isUsable: Bool { self.isOpen && !self.hasTimedOut.withLock { $0 } }
 
     private static func clientError(_ error: any Error, at address: String = "") -> any Error {

@@ -33,7 +33,8 @@ struct LeaderPreference {
         return true
     }
 
-    /// Prevents moves for 10 s. Call this when the client leaves a controller, so that the client does not return to a failing leader at once.
+    /// Prevents moves for 10 s. Call this when the client leaves a controller, so that the client does not return to a
+    /// failing leader at once.
     mutating func pause(now: Uptime) { self.nextMove = now + .seconds(10) }
 }
 
@@ -116,7 +117,8 @@ final class ControllerConnector: Sendable {
         self.loop.start { await self.search.handle(.prefer(leader)) }
     }
 
-    /// Asks a controller for the addresses of all members, if `lastID` shows that a member was added since the previous request.
+    /// Asks a controller for the addresses of all members, if `lastID` shows that a member was added since the previous
+    /// request.
     private func found(lastID: Int64, on connection: ControllerConnection) {
         guard self.lastID.withLock({ exchange(&$0, with: max($0, lastID)) }) < lastID else { return }
         self.loop.start {
@@ -135,7 +137,8 @@ final class ControllerConnector: Sendable {
         try await ControllerConnection.connect(to: address, self)
     }
 
-    /// Opens a separate connection. If the address can be that of a load balancer, a hung controller behind it is skipped.
+    /// Opens a separate connection. If the address can be that of a load balancer, a hung controller behind it is
+    /// skipped.
     func connect(through address: String) async throws -> ControllerConnection {
         let configured = self.configuration.controllers
         let mayBeShared = self.hasSharedAddress.withLock { $0 } ?? (configured.count < 3)

@@ -15,7 +15,8 @@ extension MemberAddress {
 extension [ControllerStatus] {
     /// Returns the only controller with this name; see `MemberAddress.hasName`.
     ///
-    /// The client and the cluster can use different addresses for the same controller. `name` can match either address. The result contains the address that the client uses.
+    /// The client and the cluster can use different addresses for the same controller. `name` can match either address.
+    /// The result contains the address that the client uses.
     package func member(_ name: String) throws(LeaseClientError) -> MemberAddress {
         let members = self.compactMap { status in status.id.map { MemberAddress(id: $0, address: status.address) } }
         let aliases = (self.leader?.memberIDs ?? [:]).map { MemberAddress(id: $0.value, address: $0.key) }

@@ -14,8 +14,8 @@ public struct Election: Sendable {
         case startedLeading(token: UInt64)
         /// This program is no longer the leader, and its work has ended.
         case stoppedLeading(reason: String)
-        /// The current leader, which can be this program. Sent at the beginning and after each change. The holder is `nil` if
-        /// there is no leader.
+        /// The current leader, which can be this program. Sent at the beginning and after each change. The holder is
+        /// `nil` if there is no leader.
         case leader(LeaseStatus)
     }
 
@@ -27,8 +27,8 @@ public struct Election: Sendable {
 
     /// Creates an election in which this program takes part as `contender`.
     ///
-    /// If a contender with a priority fails or is killed while it leads, the next one with its name has no priority for 15 s.
-    /// That time doubles with each failure in a row.
+    /// If a contender with a priority fails or is killed while it leads, the next one with its name has no priority for
+    /// 15 s. That time doubles with each failure in a row.
     public init(_ lease: Lease, client: LeaseClient, as contender: Contender = Contender()) {
         self.lease = lease
         self.client = client
@@ -38,8 +38,8 @@ public struct Election: Sendable {
 
     /// Creates an election that lasts as long as a session.
     ///
-    /// Use this for many elections in one program, because only the session has to be extended. `Contender` explains the
-    /// parameters.
+    /// Use this for many elections in one program, because only the session has to be extended. `Contender` explains
+    /// the parameters.
     public init(_ lease: Lease, session: LeaseSession, priority: Int = 0, value: String? = nil) {
         self.lease = lease
         self.client = session.client
@@ -47,7 +47,8 @@ public struct Election: Sendable {
         self.session = session
     }
 
-    /// Waits until this program holds the lease, or one of its slots. The caller must later call `serviceEnded` on the returned record.
+    /// Waits until this program holds the lease, or one of its slots. The caller must later call `serviceEnded` on the
+    /// returned record.
     ///
     /// - Parameters:
     ///   - timeToFail: see `FailureRecord.serviceStarted`.
@@ -96,16 +97,16 @@ public struct Election: Sendable {
 
     /// Runs `lead` whenever this program is the leader.
     ///
-    /// If the leadership is lost, or an operator or a candidate with a higher priority requests it, `lead` is cancelled.
-    /// After `lead` has returned, the program becomes a candidate again. If `lead`
-    /// ends by itself or the task is cancelled, the program gives up the leadership and this method ends. Outages of the
-    /// cluster do not end it. Neither does a rejected token, because `LeaseClient.update` can replace the token.
+    /// If the leadership is lost, or an operator or a candidate with a higher priority requests it, `lead` is
+    /// cancelled. After `lead` has returned, the program becomes a candidate again. If `lead` ends by itself or the
+    /// task is cancelled, the program gives up the leadership and this method ends. Outages of the cluster do not end
+    /// it. Neither does a rejected token, because `LeaseClient.update` can replace the token.
     ///
     /// - Parameter lead: the leader's work.
-    /// - Parameter onEvent: called on any thread, and must not block. Events of the kind `leader` come from a separate task,
-    ///   so they can be late.
-    /// - Throws: the error of `lead`, `CancellationError`, or `LeaseClientError` if the request is not valid, the first log-in
-    ///   is rejected, the client is closed, or the session has ended.
+    /// - Parameter onEvent: called on any thread, and must not block. Events of the kind `leader` come from a separate
+    ///   task, so they can be late.
+    /// - Throws: the error of `lead`, `CancellationError`, or `LeaseClientError` if the request is not valid, the first
+    ///   log-in is rejected, the client is closed, or the session has ended.
     public func run(
         _ lead: @escaping @Sendable (HeldLease) async throws -> Void,
         onEvent: (@Sendable (Event) -> Void)? = nil

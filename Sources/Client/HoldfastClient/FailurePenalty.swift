@@ -1,6 +1,7 @@
 import HoldfastUtilities
 
-/// The period in which a host competes without its priority, because its service has failed. Candidates with equal priority get the lease in the order of their arrival, so healthy hosts get it first.
+/// The period in which a host competes without its priority, because its service has failed. Candidates with equal
+/// priority get the lease in the order of their arrival, so healthy hosts get it first.
 package struct FailurePenalty: Sendable {
     private static let backoff = ExponentialBackoff(first: .seconds(15), longest: .seconds(3_600))
 

@@ -3,9 +3,12 @@ import HoldfastUtilities
 
 /// Counts how often in a row the service of a contender with a priority has failed. Each value is for one tenure.
 ///
-/// The count belongs to the holder's name. The default name is used by only one process, so the client stores its count in memory.
+/// The count belongs to the holder's name. The default name is used by only one process, so the client stores its count
+/// in memory.
 ///
-/// For any other name, the record is a lease in the namespace `failures`. This lease is claimed when the service starts, and revoked only after a planned stop. So it remains after the process was killed, and later expires. If the record cannot be written, the only consequence is that the next process keeps its priority.
+/// For any other name, the record is a lease in the namespace `failures`. This lease is claimed when the service
+/// starts, and revoked only after a planned stop. So it remains after the process was killed, and later expires. If the
+/// record cannot be written, the only consequence is that the next process keeps its priority.
 package struct FailureRecord: Sendable {
     /// A count that the client stores in memory, and when it no longer applies.
     struct Count {
@@ -20,7 +23,8 @@ package struct FailureRecord: Sendable {
 
     /// Earlier failures no longer count after the service has worked for this long.
     private static let healthyAfter = Duration.seconds(120)
-    /// The record is extended for this much longer than its penalty, so that a service with a long restart delay still finds it.
+    /// The record is extended for this much longer than its penalty, so that a service with a long restart delay still
+    /// finds it.
     private static let margin = Duration.seconds(300)
 
     package let penalty: FailurePenalty
@@ -99,7 +103,8 @@ package struct FailureRecord: Sendable {
         }
     }
 
-    /// Keeps the record if the service has failed, and otherwise removes it. Waits up to two seconds for this change. Call this after the release of the service's lease.
+    /// Keeps the record if the service has failed, and otherwise removes it. Waits up to two seconds for this change.
+    /// Call this after the release of the service's lease.
     package func serviceEnded(hasFailed: Bool) async {
         guard self.isInCluster else { return self.countInMemory(hasFailed: hasFailed) }
         self.client.outdatedRecords.withLock { records in

@@ -9,7 +9,8 @@ extension HeldLease {
 
     /// - Parameter stopsOnRequest: whether a request for the lease makes the stop signal due at once.
     package func programDeadlines(stopsOnRequest: Bool) -> ProgramDeadlines {
-        // Read the clocks in this order. If the process is stopped in between, the deadlines are then too early, not too late.
+        // Read the clocks in this order. If the process is stopped in between, the deadlines are then too early, not
+        // too late.
         let (status, uptime, now) = (self.status, Uptime.sinceBoot(), ContinuousClock.now)
         let safeUntil = uptime + (status.safeUntil - now)
         // Finding and killing the processes takes some time.
@@ -49,8 +50,8 @@ extension Contender {
 }
 
 extension LeaseClient {
-    /// Throws an error if the `lease run` or agent that has started this process holds one of the leases for it. This process would wait
-    /// for that lease forever.
+    /// Throws an error if the `lease run` or agent that has started this process holds one of the leases for it. This
+    /// process would wait for that lease forever.
     package func rejectNesting(_ leases: [Lease]) async throws {
         guard let tokens = ProcessInfo.processInfo.environment[outerTokensVariable],
             let statuses = try? await self.check(leases.map { CheckRequest($0) }),

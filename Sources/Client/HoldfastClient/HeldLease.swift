@@ -11,7 +11,8 @@ public final class HeldLease: Sendable {
         /// Why the process must not use the lease any more.
         package var endReason: String?
         package var isRevoked = false
-        /// Whether the lease has ended only because its grace period has begun. If so, no other holder gets the lease before `safeUntil`.
+        /// Whether the lease has ended only because its grace period has begun. If so, no other holder gets the lease
+        /// before `safeUntil`.
         var isInGracePeriod = false
     }
 
@@ -26,8 +27,8 @@ public final class HeldLease: Sendable {
     public let lease: Lease
     /// The name of the holder.
     public let holder: String
-    /// A random text. It distinguishes this holder from other programs, and other calls of `withLease`, that use the same
-    /// name.
+    /// A random text. It distinguishes this holder from other programs, and other calls of `withLease`, that use the
+    /// same name.
     public let instance: String
     /// The fencing token. Send it with every request to the resource that the lease protects. The resource should store
     /// the largest token that it has received, and reject requests with a smaller one.
@@ -75,14 +76,14 @@ public final class HeldLease: Sendable {
         return status.endReason == nil && .now < status.safeUntil
     }
 
-    /// Whether an operator has revoked the lease, or a candidate with a higher priority has requested it. The lease cannot be
-    /// extended any more. Finish your work before `safeUntil`. `untilRequested()` waits for this.
+    /// Whether an operator has revoked the lease, or a candidate with a higher priority has requested it. The lease
+    /// cannot be extended any more. Finish your work before `safeUntil`. `untilRequested()` waits for this.
     public var isRevoked: Bool { self.status.isRevoked }
 
     /// Waits until the process must stop using the lease, and returns the reason.
     ///
-    /// If the lease cannot be extended, this method returns `grace` before `safeUntil`. After a forced revoke, it returns
-    /// immediately. Call `release()` when your work has ended.
+    /// If the lease cannot be extended, this method returns `grace` before `safeUntil`. After a forced revoke, it
+    /// returns immediately. Call `release()` when your work has ended.
     ///
     /// - Throws: `CancellationError`.
     @discardableResult
@@ -94,8 +95,8 @@ public final class HeldLease: Sendable {
 
     /// Waits until an operator or a candidate with a higher priority requests the lease, and returns the reason.
     ///
-    /// Finish your work then and release the lease, so that the next holder does not have to wait until it expires. This method also
-    /// returns whenever `untilLost()` does.
+    /// Finish your work then and release the lease, so that the next holder does not have to wait until it expires.
+    /// This method also returns whenever `untilLost()` does.
     ///
     /// - Throws: `CancellationError`.
     @discardableResult
@@ -199,7 +200,8 @@ public final class HeldLease: Sendable {
 
     func removeObserver(_ number: Int) { _ = self.state.withLock { $0.observers.removeValue(forKey: number) } }
 
-    /// Ends the lease `grace` before `safeUntil`. The timer checks the time again, because an extension may have made it later.
+    /// Ends the lease `grace` before `safeUntil`. The timer checks the time again, because an extension may have made
+    /// it later.
     private func endWhenUnsafe() {
         let isUnsafe = self.state.withLock { state in
             state.timer.take().map(ClientLoop.deadlines.cancel)

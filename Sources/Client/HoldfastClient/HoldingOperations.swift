@@ -21,7 +21,8 @@ package struct WaitRequest: Sendable {
 
 /// Sends each operation once.
 package protocol OperationSender: Sendable {
-    /// Sends one operation, and calls `completion` once, on any thread. `completion` receives an error only if the operation was not applied.
+    /// Sends one operation, and calls `completion` once, on any thread. `completion` receives an error only if the
+    /// operation was not applied.
     func send(
         _ request: HoldingRequest,
         timeout: Duration,
@@ -29,7 +30,8 @@ package protocol OperationSender: Sendable {
     )
 }
 
-/// The operations that are needed to hold one lease. `ControllerOperations` sends them to a controller. For its own plugins, a controller performs the operations directly, without a connection.
+/// The operations that are needed to hold one lease. `ControllerOperations` sends them to a controller. For its own
+/// plugins, a controller performs the operations directly, without a connection.
 package protocol HoldingOperations: Sendable {
     /// Returns nil if the caller must wait for `makeSender`.
     func readySender(for request: HoldingRequest) -> (any OperationSender)?

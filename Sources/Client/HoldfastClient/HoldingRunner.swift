@@ -13,7 +13,8 @@ actor HoldingRunner {
     private let operations: any HoldingOperations
     private let context: HoldingContext
     private let executor: any SerialExecutor
-    /// Reports why the claim waits. The runner drops this closure once the lease is held, because the closure could otherwise form a reference cycle with the owner of the `HeldLease`.
+    /// Reports why the claim waits. The runner drops this closure once the lease is held, because the closure could
+    /// otherwise form a reference cycle with the owner of the `HeldLease`.
     private var onWait: (@Sendable (WaitReason) -> Void)?
     private let onResult: (@Sendable (LeaseResult) -> Void)?
     private var start: ContinuousClock.Instant { self.context.start }
@@ -48,7 +49,8 @@ actor HoldingRunner {
         onResult: (@Sendable (LeaseResult) -> Void)? = nil
     ) {
         var claim = claim
-        // A client that does not wait for the lease must not request a hand-over, because the holder would lose the lease for nothing.
+        // A client that does not wait for the lease must not request a hand-over, because the holder would lose the
+        // lease for nothing.
         if waiting == .zero { claim.requestsHandover = false }
         self.claim = claim
         self.terms = terms
@@ -131,7 +133,8 @@ actor HoldingRunner {
         }
     }
 
-    /// Sets the timer, unless it is already set for an earlier time. Firing early is harmless, because `handle` then sets the timer again.
+    /// Sets the timer, unless it is already set for an earlier time. Firing early is harmless, because `handle` then
+    /// sets the timer again.
     private func setTimer(to deadline: Uptime, now: Uptime) {
         if let timer = self.timer, timer.deadline <= deadline { return }
         self.cancelTimer()
@@ -155,7 +158,8 @@ actor HoldingRunner {
         case .send(let attempt): self.send(attempt)
         case .wait(let event):
             var request = WaitRequest(event: event, claim: self.claim, orRevoking: self.held?.isRevoked == false)
-            // Use a short time limit. Most candidates soon become standbys and cancel this wait, but the controller stores the wait until its time limit.
+            // Use a short time limit. Most candidates soon become standbys and cancel this wait, but the controller
+            // stores the wait until its time limit.
             if event == .granted { request.timeout = .seconds(10) }
             if event != .granted, self.held == nil { request.longestSilence = self.terms.longestSilence }
             self.wait?.cancel()
@@ -241,7 +245,8 @@ actor HoldingRunner {
     }
 
     private func revoke(token: UInt64?, for attempt: LeaseHolding.Attempt) {
-        // A claim that still waits for a connection would be sent together with the revoke, and could be applied after it.
+        // A claim that still waits for a connection would be sent together with the revoke, and could be applied after
+        // it.
         for earlier in self.attempts.values { earlier.cancel() }
         let request = RevokeRequest(
             self.claim.lease,
@@ -334,7 +339,8 @@ extension HoldingRunner: Hashable {
 }
 
 extension LeaseResult {
-    /// Whether the operation cannot be applied later. The cluster forgets a result only after the operation's time limit.
+    /// Whether the operation cannot be applied later. The cluster forgets a result only after the operation's time
+    /// limit.
     var isFinal: Bool { self.outcome != .unknown || self.reason == "forgotten" }
 
     var answer: LeaseHolding.Answer {

@@ -183,7 +183,8 @@ public struct LeaseStatus: Sendable, Hashable {
     public var isPinned = false
     /// How many clients wait for the lease as candidates; see `ClaimRequest.priority`. Always 0 in lists.
     public var candidates = 0
-    /// The first ten candidates, in the order in which they would get the lease. Empty in lists, and in checks of more than 64 leases.
+    /// The first ten candidates, in the order in which they would get the lease. Empty in lists, and in checks of more
+    /// than 64 leases.
     public var firstCandidates: [Candidate] = []
     /// The version of the session to which the lease belongs. 0 if there is none.
     var sessionVersion: Int64 = 0

@@ -53,7 +53,8 @@ public struct ControllerStatus: Sendable, Hashable {
     /// Creates the status of a controller that has not answered yet.
     public init(address: String) { self.address = address }
 
-    /// The status of all members. The leader is taken from this controller's own status, which is newer than the members' reports.
+    /// The status of all members. The leader is taken from this controller's own status, which is newer than the
+    /// members' reports.
     fileprivate var wholeCluster: [ControllerStatus] {
         self.reports.map { report in
             var status = report.id == self.id ? self : report
@@ -113,8 +114,9 @@ public struct ControllerStatus: Sendable, Hashable {
 extension LeaseClient {
     /// Requests the status of all controllers at the same time, and returns it in the order of the configuration.
     ///
-    /// After a change of the cluster's members, the result contains the current members in the order of their ids instead.
-    /// For a controller that the configuration does not list, the result contains its latest report to the other controllers. This report can be up to three seconds old.
+    /// After a change of the cluster's members, the result contains the current members in the order of their ids
+    /// instead. For a controller that the configuration does not list, the result contains its latest report to the
+    /// other controllers. This report can be up to three seconds old.
     public func controllerStatuses() async -> [ControllerStatus] {
         var statuses = await [ControllerStatus].ofAllRunningMembers {
             await self.memberStatuses()
@@ -185,16 +187,19 @@ extension LeaseClient {
     /// Opens a separate connection to one controller. Close it when you no longer need it.
     ///
     /// - Parameter name: the controller's id, address or host name.
-    /// - Throws: `LeaseClientError` or `CancellationError`. The code is `unreachable` if no controller answers, and `configuration` unless exactly one controller has this name.
+    /// - Throws: `LeaseClientError` or `CancellationError`. The code is `unreachable` if no controller answers, and
+    ///   `configuration` unless exactly one controller has this name.
     public func controller(_ name: String) async throws -> ControllerConnection {
         if (try? HostAndPort(name)) != nil { return try await self.connect(toMember: name) }
         return try await self.connect(toMember: self.controllerStatuses().member(name).address)
     }
 
-    /// Connects to the controller with this address. If the client uses a load balancer, first tries to reach the controller through the balancer.
+    /// Connects to the controller with this address. If the client uses a load balancer, first tries to reach the
+    /// controller through the balancer.
     private func connect(toMember address: String) async throws -> ControllerConnection {
         let configured = self.configuration.controllers
-        // Keep these connections open during the search. A balancer that chooses by the number of connections then also tries another controller.
+        // Keep these connections open during the search. A balancer that chooses by the number of connections then also
+        // tries another controller.
         var others: [ControllerConnection] = []
         while others.count < 20, !configured.contains(address),
             self.connector.hasSharedAddress.withLock({ $0 }) == true,
@@ -249,6 +254,7 @@ extension [ControllerStatus] {
         }
     }
 
-    /// The controller that reports the role `leader`. During a change of leader, two controllers can report this role. The result is then the one with the higher term.
+    /// The controller that reports the role `leader`. During a change of leader, two controllers can report this role.
+    /// The result is then the one with the higher term.
     package var leader: ControllerStatus? { self.filter { $0.role == "leader" }.max { $0.term ?? 0 < $1.term ?? 0 } }
 }

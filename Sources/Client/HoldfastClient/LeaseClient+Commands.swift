@@ -204,11 +204,13 @@ extension LeaseResult {
 private struct PendingOperation {
     let request: any LeaseRequest
     private(set) var result: LeaseResult?
-    /// Whether an earlier attempt of this call had an unknown outcome. If so, the cluster may still apply the operation.
+    /// Whether an earlier attempt of this call had an unknown outcome. If so, the cluster may still apply the
+    /// operation.
     private var mayBeApplied = false
     /// Whether the client should repeat the operation, with the same id.
     private(set) var needsAnotherAttempt = true
-    /// Whether this is the first call that sends the operation. If not, the caller may rely on the time limit of the earlier call.
+    /// Whether this is the first call that sends the operation. If not, the caller may rely on the time limit of the
+    /// earlier call.
     let isNew: Bool
 
     init(_ request: any LeaseRequest) {

@@ -6,23 +6,23 @@ import HoldfastUtilities
 public struct Contender: Sendable, Hashable {
     /// A name that no other process uses. It consists of the host name, the process id and a random part.
     ///
-    /// The client puts the name of its account in front, as in `alice/host-12-x4k9`, because users can hold leases only under their
-    /// own name.
+    /// The client puts the name of its account in front, as in `alice/host-12-x4k9`, because users can hold leases only
+    /// under their own name.
     public static let defaultHolder =
         "\(ProcessInfo.processInfo.hostName)-\(ProcessInfo.processInfo.processIdentifier)-\(newInstance().suffix(4))"
 
     /// The name under which the lease is held. Contenders with the same name still exclude each other.
     public var holder: String
-    /// How long the lease lasts after each extension, from 2 s to 24 h. If the program is killed, the next holder waits at
-    /// most this long.
+    /// How long the lease lasts after each extension, from 2 s to 24 h. If the program is killed, the next holder waits
+    /// at most this long.
     public var duration: Duration
-    /// The priority while waiting, from 0 to 100. The candidate with the highest priority gets the lease. If several have the
-    /// same priority, the one that has waited longest gets it.
+    /// The priority while waiting, from 0 to 100. The candidate with the highest priority gets the lease. If several
+    /// have the same priority, the one that has waited longest gets it.
     public var priority: Int
     /// Whether a holder with a lower priority must give up the lease; see `ClaimRequest.requestsHandover`.
     public var requestsHandover: Bool
-    /// The time that the program needs to stop its work if the lease cannot be extended, at most a quarter of `duration`. The
-    /// default is a tenth of the duration, but at most 5 s.
+    /// The time that the program needs to stop its work if the lease cannot be extended, at most a quarter of
+    /// `duration`. The default is a tenth of the duration, but at most 5 s.
     public var grace: Duration?
     /// A text that other clients can read during the tenure; see `ClaimRequest.value`.
     public var value: String?
@@ -53,7 +53,8 @@ public struct Contender: Sendable, Hashable {
         return terms
     }
 
-    /// Returns a claim with a new instance, so that two programs with the same name never hold the lease at the same time.
+    /// Returns a claim with a new instance, so that two programs with the same name never hold the lease at the same
+    /// time.
     func claim(of lease: Lease) throws(LeaseClientError) -> ClaimRequest {
         if let grace = self.grace, grace < .zero || grace > self.duration / 4 {
             throw LeaseClientError(.notValid, "the grace period must be at most a quarter of the lease's duration")
@@ -109,8 +110,10 @@ extension LeaseClient {
 
     /// Claims a lease, and extends it until you call `HeldLease.release()` or close the client.
     ///
-    /// While another holder has the lease, the contender is a candidate for it. Two calls never hold the lease at the same
-    /// time, even with the same contender. If the call throws an error, the client withdraws its claim. If the withdrawal fails, the error and the log report this. A claim that was not answered then blocks the lease for at most 30 s.
+    /// While another holder has the lease, the contender is a candidate for it. Two calls never hold the lease at the
+    /// same time, even with the same contender. If the call throws an error, the client withdraws its claim. If the
+    /// withdrawal fails, the error and the log report this. A claim that was not answered then blocks the lease for at
+    /// most 30 s.
     ///
     /// - Parameters:
     ///   - lease: the lease to hold.
@@ -118,8 +121,8 @@ extension LeaseClient {
     ///   - waiting: how long to wait for the lease. `nil` means no limit. With zero, the call does not wait for another
     ///     holder, and tries for 5 s to reach the cluster.
     ///   - onWait: called on any thread when the reason for waiting has changed. It must not block.
-    /// - Throws: `LeaseClientError` or `CancellationError`. After the time `waiting`, the code is `leaseHeld` if another
-    ///   holder has the lease, and otherwise `timedOut`.
+    /// - Throws: `LeaseClientError` or `CancellationError`. After the time `waiting`, the code is `leaseHeld` if
+    ///   another holder has the lease, and otherwise `timedOut`.
     public func hold(
         _ lease: Lease,
         as contender: Contender = Contender(),
@@ -159,7 +162,8 @@ extension LeaseClient {
         ).hold()
     }
 
-    /// Reads what a contender needs to know before its claim. Like `hold`, it keeps trying through an outage until `deadline`.
+    /// Reads what a contender needs to know before its claim. Like `hold`, it keeps trying through an outage until
+    /// `deadline`.
     func check(_ leases: [Lease], until deadline: ContinuousClock.Instant?, onWait: (WaitReason) -> Void) async throws
         -> [LeaseStatus]
     {
@@ -177,8 +181,9 @@ extension LeaseClient {
 
     /// Claims a lease, runs `body`, and then revokes the lease.
     ///
-    /// The lease is extended until `body` has returned, even after a cancellation. If the lease is lost, `body` is cancelled;
-    /// see `HeldLease.untilLost()`. If `body` continues after that, only the fencing token protects the resource.
+    /// The lease is extended until `body` has returned, even after a cancellation. If the lease is lost, `body` is
+    /// cancelled; see `HeldLease.untilLost()`. If `body` continues after that, only the fencing token protects the
+    /// resource.
     ///
     /// `Contender` and `hold` explain the parameters.
     ///

@@ -141,8 +141,8 @@ extension LeaseClient {
 
     /// Waits until a lease is free. Another client can claim it before you do, so be prepared to wait again.
     ///
-    /// If you are a candidate for the lease (see `ClaimRequest.priority`), pass your `holder` and `instance`. Then the wait
-    /// also ends when you have got the lease. Without `timeout`, it has no limit.
+    /// If you are a candidate for the lease (see `ClaimRequest.priority`), pass your `holder` and `instance`. Then the
+    /// wait also ends when you have got the lease. Without `timeout`, it has no limit.
     ///
     /// - Returns: true if the lease is free. False if no controller has reported this before `timeout` has passed.
     /// - Throws: `LeaseClientError` for errors that waiting cannot fix, or `CancellationError`.
@@ -162,12 +162,14 @@ extension LeaseClient {
             } catch let error as LeaseClientError where error.mayEndLater {
                 try await self.loop.sleep(for: min(error.retryAfter ?? .milliseconds(250), wait))
             }
-            // A controller without a leader reports no changes. A check fails on such a controller, which makes the client use another controller.
+            // A controller without a leader reports no changes. A check fails on such a controller, which makes the
+            // client use another controller.
             if wait == Self.pollInterval { _ = try? await self.check(lease) }
         }
     }
 
-    /// The time limit of each call that `wait` and `watch` send to a controller. The client notices a failed controller when this limit has passed.
+    /// The time limit of each call that `wait` and `watch` send to a controller. The client notices a failed controller
+    /// when this limit has passed.
     static let pollInterval = Duration.seconds(5)
 
     private func read(_ method: String, _ params: JSONObject, timeout: Duration) async throws -> JSONValue {
@@ -177,7 +179,8 @@ extension LeaseClient {
     }
 
     /// Waits until a lease is free, has the holder of `request`, or has a larger token than `request`. Returns false if
-    /// `timeout` has passed before that. If the controller cannot serve requests, this method throws, and later calls use another controller.
+    /// `timeout` has passed before that. If the controller cannot serve requests, this method throws, and later calls
+    /// use another controller.
     func wait(for request: CheckRequest, orRevoking: Bool = false, timeout: Duration, longestSilence: Duration? = nil)
         async throws -> Bool
     {

@@ -1,5 +1,6 @@
 extension Lease {
-    /// The leases that let `count` holders work at once: this one, `NAME#2`, `NAME#3` and so on. All holders must use the same count.
+    /// The leases that let `count` holders work at once: this one, `NAME#2`, `NAME#3` and so on. All holders must use
+    /// the same count.
     ///
     /// - Throws: `LeaseClientError` with the code `notValid` unless `count` is from 1 to 64.
     public func slots(_ count: Int) throws(LeaseClientError) -> [Lease] {
@@ -11,9 +12,11 @@ extension Lease {
 }
 
 extension LeaseClient {
-    /// Holds one of the slots of a lease, like `hold(_:as:waiting:onWait:)`. `HeldLease.lease` is the slot that was granted; see `Lease.slots(_:)`.
+    /// Holds one of the slots of a lease, like `hold(_:as:waiting:onWait:)`. `HeldLease.lease` is the slot that was
+    /// granted; see `Lease.slots(_:)`.
     ///
-    /// - Throws: `LeaseClientError` or `CancellationError`. The code is `notValid` unless `count` is from 1 to 64. After the time `waiting`, the code is `leaseHeld` if other holders have the slots, and otherwise `timedOut`.
+    /// - Throws: `LeaseClientError` or `CancellationError`. The code is `notValid` unless `count` is from 1 to 64.
+    ///   After the time `waiting`, the code is `leaseHeld` if other holders have the slots, and otherwise `timedOut`.
     public func hold(
         _ lease: Lease,
         slots count: Int,
@@ -62,11 +65,14 @@ extension LeaseClient {
         }
     }
 
-    /// Claims the slot that the holder already has, or else the first free slot. The slot stays held for the requested duration, even if this program ends.
+    /// Claims the slot that the holder already has, or else the first free slot. The slot stays held for the requested
+    /// duration, even if this program ends.
     ///
-    /// The outcome is `held` if other holders have all slots. After the outcome `unknown`, call `resolve` to find out the result before you claim again.
+    /// The outcome is `held` if other holders have all slots. After the outcome `unknown`, call `resolve` to find out
+    /// the result before you claim again.
     ///
-    /// - Throws: `LeaseClientError` or `CancellationError`. The code is `notValid` if the request has a priority or is otherwise not valid, or if `count` is not from 1 to 64. Other codes mean that no controller accepted the call.
+    /// - Throws: `LeaseClientError` or `CancellationError`. The code is `notValid` if the request has a priority or is
+    ///   otherwise not valid, or if `count` is not from 1 to 64. Other codes mean that no controller accepted the call.
     public func claim(_ request: ClaimRequest, slots count: Int, timeout: Duration = LeaseClient.defaultTimeout)
         async throws -> LeaseResult
     {
@@ -89,7 +95,8 @@ extension LeaseClient {
 
     /// Returns the slot that a holder has, so that it can be extended or revoked. Nil if the holder has none.
     ///
-    /// - Throws: `LeaseClientError` or `CancellationError`. The code is `notValid` unless `count` is from 1 to 64. The other errors are those of `check`.
+    /// - Throws: `LeaseClientError` or `CancellationError`. The code is `notValid` unless `count` is from 1 to 64. The
+    ///   other errors are those of `check`.
     public func slot(of lease: Lease, count: Int, heldBy holder: String, instance: String? = nil) async throws -> Lease?
     {
         let holder = self.configuration.resolving(holder: holder)
@@ -101,7 +108,8 @@ extension LeaseClient {
 }
 
 extension [LeaseStatus] {
-    /// Returns the holder's slot with the most time left. A holder that has waited for a slot can briefly have further slots, which expire within seconds.
+    /// Returns the holder's slot with the most time left. A holder that has waited for a slot can briefly have further
+    /// slots, which expire within seconds.
     func slot(heldBy holder: String, instance: String?) -> Lease? {
         self.filter { $0.holder == holder && $0.instance == instance }.max {
             $0.expiresIn ?? .zero < $1.expiresIn ?? .zero

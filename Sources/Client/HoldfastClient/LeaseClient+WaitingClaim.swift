@@ -6,7 +6,8 @@ extension LeaseClient {
     ///
     /// Other processes can use the same holder and instance, so this call never ends a tenure.
     ///
-    /// - Returns: the grant, or the last result if the lease was still held or the claim was still refused after `waiting`.
+    /// - Returns: the grant, or the last result if the lease was still held or the claim was still refused after
+    ///   `waiting`.
     package func claim(
         _ request: ClaimRequest,
         slots count: Int,
@@ -63,7 +64,8 @@ extension LeaseClient {
         let slots = try request.lease.slots(count)
         let statuses = try await self.check(slots, until: deadline, onWait: onWait)
         if let own = statuses.slot(heldBy: request.holder, instance: request.instance) { return own }
-        // Several slots can become free at once. Hold them only briefly, so that those which are not needed expire soon.
+        // Several slots can become free at once. Hold them only briefly, so that those which are not needed expire
+        // soon.
         let duration = HoldingTerms(duration: request.duration).claimDuration
         let first = try await self.holdAny(of: slots, waiting: deadline.timeLeft, onWait: onWait) {
             try await hold($0, duration, $1, $2)

@@ -134,7 +134,8 @@ extension LeaseClient {
         self.watchCount.withLock { $0 += 1 }
         defer { self.watchCount.withLock { $0 -= 1 } }
         while true {
-            // With many watches, each call can wait longer. One of the calls still ends soon, and reveals a failed controller.
+            // With many watches, each call can wait longer. One of the calls still ends soon, and reveals a failed
+            // controller.
             let longest = Double(min(1 + self.watchCount.withLock { $0 } / 10, 11))
             // Without a cursor, wait for changes for only 1 ms. The response contains a cursor, from which the next
             // call continues. So no changes between two calls are lost.
@@ -149,8 +150,8 @@ extension LeaseClient {
 
     /// Calls `body` with the current status of a lease, and again whenever a tenure has begun or ended.
     ///
-    /// `body` always receives the latest status, so it can miss a short tenure. Use `watch` to see every change. The method
-    /// runs until `body` throws an error or the task is cancelled, and continues after an outage of the cluster.
+    /// `body` always receives the latest status, so it can miss a short tenure. Use `watch` to see every change. The
+    /// method runs until `body` throws an error or the task is cancelled, and continues after an outage of the cluster.
     /// `onContact` is called when an outage begins and ends.
     ///
     /// - Throws: the error of `body`, `LeaseClientError` for errors that another attempt cannot fix, or
@@ -186,7 +187,8 @@ extension LeaseClient {
             do { return try await call() } catch let error as LeaseClientError
                 where error.mayEndLater && !error.isOverQuota
             {
-                // One failed controller is not an outage. So check an arbitrary lease: this call tries the other controllers, and succeeds only if there is a leader.
+                // One failed controller is not an outage. So check an arbitrary lease: this call tries the other
+                // controllers, and succeeds only if there is a leader.
                 do { _ = try await self.check("any") } catch let failure as LeaseClientError where failure.mayEndLater {
                     try onContact(.lost(failure.message))
                     _ = try await self.untilAvailable { try await self.check("any") }

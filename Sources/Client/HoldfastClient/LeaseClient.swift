@@ -32,7 +32,8 @@ public final class LeaseClient: Sendable {
     let watchCount = Locked(0)
     /// Leases for which the latest call of `hold` had to wait.
     let contended = Locked<Set<Lease>>([])
-    /// The leases of `FailureRecord`s that may still exist although their service has not failed, for example after an outage.
+    /// The leases of `FailureRecord`s that may still exist although their service has not failed, for example after an
+    /// outage.
     let outdatedRecords = Locked<Set<Lease>>([])
     /// The failures of contenders with the default name; see `FailureRecord`.
     let failureCounts = Locked<[Lease: FailureRecord.Count]>([:])
@@ -62,8 +63,8 @@ public final class LeaseClient: Sendable {
     /// Calls in progress and held leases continue. Open connections are kept, unless their address was removed or the
     /// account has changed.
     ///
-    /// - Throws: `LeaseClientError` with the code `configuration` if the configuration is not valid or has another model. The
-    ///   client then keeps its previous configuration.
+    /// - Throws: `LeaseClientError` with the code `configuration` if the configuration is not valid or has another
+    ///   model. The client then keeps its previous configuration.
     public func update(_ configuration: ClientConfiguration) async throws(LeaseClientError) {
         guard configuration != self.configuration else { return }
         guard configuration.model == self.configuration.model else {
@@ -116,8 +117,8 @@ public final class LeaseClient: Sendable {
     /// another controller, unless this one is only busy.
     ///
     /// `attempt` also receives its time limit. If there are several controllers, the first attempt gets only a third of
-    /// the time, so that the call can succeed although one controller does not answer. No attempt begins within the time
-    /// `reserve` before `deadline`.
+    /// the time, so that the call can succeed although one controller does not answer. No attempt begins within the
+    /// time `reserve` before `deadline`.
     ///
     /// - Throws: the error of the last attempt. This happens if the error is not temporary, if `deadline` would pass
     ///   before the next attempt, or if `RetryBudget` allows no more retries. Also throws `CancellationError`.

@@ -92,7 +92,8 @@ extension LeaseClientError {
         }
     }
 
-    /// Whether the client should try another controller. A controller that sends `retryAfter` is only busy, so the client keeps using it. After a time-out, `ControllerConnection.isUsable` decides instead.
+    /// Whether the client should try another controller. A controller that sends `retryAfter` is only busy, so the
+    /// client keeps using it. After a time-out, `ControllerConnection.isUsable` decides instead.
     var needsAnotherController: Bool { self.isTransient && self.retryAfter == nil && self.code != .timedOut }
 
     /// Whether a call that waits for a lease or for changes continues after this error.

@@ -7,26 +7,27 @@ public struct ClaimRequest: Sendable, Hashable {
     public var lease: Lease
     /// The name of the holder.
     public var holder: String
-    /// Distinguishes programs that use the same name. Only the program that has claimed the lease with this instance can
-    /// extend or revoke it. `nil` if the name alone identifies the holder. All programs with this name then share the
-    /// lease.
+    /// Distinguishes programs that use the same name. Only the program that has claimed the lease with this instance
+    /// can extend or revoke it. `nil` if the name alone identifies the holder. All programs with this name then share
+    /// the lease.
     public var instance: String?
     /// The fencing token of the lease to extend. If the lease has another token now, the extension has no effect. `nil`
     /// if the token does not matter. Claims ignore this value.
     public var token: UInt64?
     /// The duration of the lease, from 2 s to 24 h.
     public var duration: Duration
-    /// If this is set and another holder has the lease, the client becomes a *candidate* for the duration of the claim. When
-    /// the lease becomes free, the candidate with the highest priority gets it. If several have the same priority, the one
-    /// that has waited longest gets it. The priority can be 0 to 100. Extensions ignore this value.
+    /// If this is set and another holder has the lease, the client becomes a *candidate* for the duration of the claim.
+    /// When the lease becomes free, the candidate with the highest priority gets it. If several have the same priority,
+    /// the one that has waited longest gets it. The priority can be 0 to 100. Extensions ignore this value.
     ///
     /// To remain a candidate, repeat the claim with a new id. To withdraw, revoke the lease as the same holder.
     public var priority: Int?
-    /// Asks the current holder to give up the lease if its priority is lower. The holder can then no longer extend the lease,
-    /// and keeps it until the granted time has passed. Requires a priority of at least 1. Extensions ignore this value.
+    /// Asks the current holder to give up the lease if its priority is lower. The holder can then no longer extend the
+    /// lease, and keeps it until the granted time has passed. Requires a priority of at least 1. Extensions ignore this
+    /// value.
     public var requestsHandover = false
-    /// A text that other clients can read during the tenure, for example the holder's address. Only the claim that begins
-    /// the tenure sets it. A later claim with another value is granted with the reason `value-unchanged`.
+    /// A text that other clients can read during the tenure, for example the holder's address. Only the claim that
+    /// begins the tenure sets it. A later claim with another value is granted with the reason `value-unchanged`.
     /// Holder, instance and value can have 510 bytes together, and no control characters.
     public var value: String?
     /// Whether the lease lasts as long as the session of `instance`. `duration` is then the duration of the session.
@@ -68,8 +69,8 @@ public struct RevokeRequest: Sendable, Hashable {
     public var holder: String?
     /// The instance with which the lease was claimed, if there was one. See `ClaimRequest.instance`.
     public var instance: String?
-    /// The fencing token of the lease to revoke. If the lease has another token now, it is not revoked. `nil` if the token
-    /// does not matter.
+    /// The fencing token of the lease to revoke. If the lease has another token now, it is not revoked. `nil` if the
+    /// token does not matter.
     public var token: UInt64?
     /// Whether the lease becomes free immediately even if `holder` is `nil`. This is dangerous, because the previous
     /// holder can still be active when another client gets the lease.

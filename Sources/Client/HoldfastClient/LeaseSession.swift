@@ -35,9 +35,11 @@ public final class LeaseSession: Sendable {
 
     /// Claims a lease in this session, runs `body`, and then revokes the lease.
     ///
-    /// If the lease or the session is lost, `body` is cancelled. The parameters are the same as for `LeaseClient.withLease`.
+    /// If the lease or the session is lost, `body` is cancelled. The parameters are the same as for
+    /// `LeaseClient.withLease`.
     ///
-    /// - Throws: the errors of `body` and of `hold`, or `LeaseClientError` with the code `leaseLost`. The code is `notValid` if the session already uses the lease.
+    /// - Throws: the errors of `body` and of `hold`, or `LeaseClientError` with the code `leaseLost`. The code is
+    ///   `notValid` if the session already uses the lease.
     public func withLease<Value: Sendable>(
         _ lease: Lease,
         waiting: Duration? = nil,
@@ -59,7 +61,8 @@ public final class LeaseSession: Sendable {
     ///
     /// `Contender` and `LeaseClient.hold` explain the parameters.
     ///
-    /// - Throws: `LeaseClientError` or `CancellationError`, as for `LeaseClient.hold`. The code is `notValid` if the session already uses the lease, and `leaseLost` if the session has ended.
+    /// - Throws: `LeaseClientError` or `CancellationError`, as for `LeaseClient.hold`. The code is `notValid` if the
+    ///   session already uses the lease, and `leaseLost` if the session has ended.
     public func hold(
         _ lease: Lease,
         waiting: Duration? = nil,
@@ -70,7 +73,8 @@ public final class LeaseSession: Sendable {
     ) async throws -> HeldLease {
         var request = self.request(for: lease)
         request.value = value
-        // Only a candidacy has a priority. A client that does not wait for the lease must not request a hand-over, because the holder would lose the lease for nothing.
+        // Only a candidacy has a priority. A client that does not wait for the lease must not request a hand-over,
+        // because the holder would lose the lease for nothing.
         if waiting != .zero || priority != 0 {
             (request.priority, request.requestsHandover) = (priority, requestsHandover && waiting != .zero)
         }
@@ -80,7 +84,8 @@ public final class LeaseSession: Sendable {
         return try await self.results(of: [claimant], ignoring: [])[0]
     }
 
-    /// Waits until each claim has ended, and returns the granted leases. After a cancellation or an error, gives up all of them.
+    /// Waits until each claim has ended, and returns the granted leases. After a cancellation or an error, gives up all
+    /// of them.
     private func results(of claimants: [SessionRunner.Claimant], ignoring ignored: [LeaseClientError.Code]) async throws
         -> [HeldLease]
     {
@@ -92,7 +97,8 @@ public final class LeaseSession: Sendable {
                 do { granted.append(try await claimant.result.value()) } catch {
                     if let code = (error as? LeaseClientError)?.code, ignored.contains(code) {
                         timeouts += code == .timedOut ? 1 : 0
-                        // If the cluster has answered no claim, an empty result would look as if others held all leases.
+                        // If the cluster has answered no claim, an empty result would look as if others held all
+                        // leases.
                         if timeouts < claimants.count { continue }
                     }
                     guard failure == nil else { continue }
@@ -111,9 +117,9 @@ public final class LeaseSession: Sendable {
 
     /// Claims several leases in this session at once.
     ///
-    /// Returns the leases that the session holds now. The other ones have another holder, or the cluster could not grant them
-    /// before `timeout` had passed. Check `HeldLease.isSafe` while you use a lease. It becomes false if the lease or the
-    /// session is lost.
+    /// Returns the leases that the session holds now. The other ones have another holder, or the cluster could not
+    /// grant them before `timeout` had passed. Check `HeldLease.isSafe` while you use a lease. It becomes false if the
+    /// lease or the session is lost.
     ///
     /// - Throws: `LeaseClientError`, or `CancellationError`. The leases that this call has claimed are then revoked.
     ///   The code is `timedOut` if the cluster has decided none of the claims.
@@ -155,7 +161,8 @@ public final class LeaseSession: Sendable {
 
     // MARK: Extending
 
-    /// Runs `body`, and passes each change of the session on to the leases in it. Ends these leases when `body` returns.
+    /// Runs `body`, and passes each change of the session on to the leases in it. Ends these leases when `body`
+    /// returns.
     fileprivate func run<Value>(_ body: (LeaseSession) async throws -> Value) async throws -> Value {
         let observer = self.own.observe { self.runner.enqueue { $0.sessionChanged() } }
         let result: Result<Value, any Error>
@@ -169,16 +176,16 @@ public final class LeaseSession: Sendable {
 extension LeaseClient {
     /// Opens a session, runs `body`, and then ends the session. All leases in it are then free.
     ///
-    /// While `body` is running, the client extends the session. If the session is lost or cannot be extended in time, `body`
-    /// is cancelled.
+    /// While `body` is running, the client extends the session. If the session is lost or cannot be extended in time,
+    /// `body` is cancelled.
     ///
     /// - Parameters:
     ///   - holder: the name under which the leases are held.
     ///   - duration: how long the leases are held if this client stops without ending the session. From 2 s to 24 h.
     ///   - model: the model that all leases of the session name, if it is not the one in the configuration.
     ///   - body: claims and uses the leases.
-    /// - Throws: the error of `body`, `LeaseClientError` or `CancellationError`. The code is `leaseLost` if the session was
-    ///   lost.
+    /// - Throws: the error of `body`, `LeaseClientError` or `CancellationError`. The code is `leaseLost` if the session
+    ///   was lost.
     public func withSession<Value: Sendable>(
         holder: String = Contender.defaultHolder,
         for duration: Duration = .seconds(30),

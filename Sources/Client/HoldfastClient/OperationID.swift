@@ -30,7 +30,9 @@ public struct OperationID: Sendable, CustomStringConvertible {
 
     /// Creates a new id.
     ///
-    /// The first 30 digits are random. Ids that the process creates within a millisecond can share these digits. Keep ids private, because another account that knows an id could block the operations with these digits before they are applied.
+    /// The first 30 digits are random. Ids that the process creates within a millisecond can share these digits. Keep
+    /// ids private, because another account that knows an id could block the operations with these digits before they
+    /// are applied.
     public init() {
         let now = ContinuousClock.now
         let (high, low) = Self.generator.withLock { $0.next(now: now) }
@@ -108,7 +110,8 @@ extension OperationID: Hashable {
 
 /// Generates runs of up to 256 consecutive ids, whose results need about half as much memory as those of random ids.
 ///
-/// Each run starts at a random id and lasts for at most a millisecond. So an id reveals only the ids that were created with it.
+/// Each run starts at a random id and lasts for at most a millisecond. So an id reveals only the ids that were created
+/// with it.
 struct OperationIDGenerator {
     private var last: (high: UInt64, low: UInt64) = (0, 0)
     private var endOfRun: ContinuousClock.Instant?

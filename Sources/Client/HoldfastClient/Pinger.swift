@@ -3,7 +3,9 @@ import HoldfastUtilities
 
 /// Pings a controller, and closes the connection if the controller is silent for too long. Thread-safe.
 ///
-/// The client sends at least one ping a minute, because controllers disconnect clients that send no pings, unless the account belongs to a user. Standbys need more frequent pings. They rarely send anything else, and would otherwise not notice a frozen controller.
+/// The client sends at least one ping a minute, because controllers disconnect clients that send no pings, unless the
+/// account belongs to a user. Standbys need more frequent pings. They rarely send anything else, and would otherwise
+/// not notice a frozen controller.
 final class Pinger: Sendable {
     private struct State {
         /// The longest silence that each wait accepts, with the number of such waits.
@@ -35,7 +37,8 @@ final class Pinger: Sendable {
 
     func stop() { self.state.withLock { $0.task.take() }?.cancel() }
 
-    /// Records that the controller has answered a call. Any response shows that the controller works, even if it is too busy to answer a ping in time.
+    /// Records that the controller has answered a call. Any response shows that the controller works, even if it is too
+    /// busy to answer a ping in time.
     func recordResponse() { self.state.withLock { $0.lastResponse = .now } }
 
     func hasResponse(since time: ContinuousClock.Instant) -> Bool { self.state.withLock { $0.lastResponse > time } }

@@ -59,7 +59,8 @@ actor SearchRunner {
         self.handle(.needed)
     }
 
-    /// Uses another controller for new calls, if `connection` is the current connection and another controller exists. Calls in progress continue, except for waits and watches.
+    /// Uses another controller for new calls, if `connection` is the current connection and another controller exists.
+    /// Calls in progress continue, except for waits and watches.
     func stopUsing(_ connection: ControllerConnection) {
         guard let dial = self.search.current, self.connections[dial] === connection else { return }
         self.handle(.leave(dial))

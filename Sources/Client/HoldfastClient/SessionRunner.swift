@@ -93,7 +93,8 @@ actor SessionRunner {
 
     /// Revokes leases, and returns whether the cluster has confirmed that within `limit`.
     func release(_ leases: [HeldLease], within limit: Duration) async -> Bool {
-        // Compare the objects, because the session may have lost the lease and claimed it again for another part of the program.
+        // Compare the objects, because the session may have lost the lease and claimed it again for another part of the
+        // program.
         for held in leases where self.held.withLock({ $0[held.lease] }) === held {
             self.held.withLock { $0[held.lease] = nil }
             self.releases[held.lease] = []

@@ -5,7 +5,9 @@ import NIOPosix
 
 /// Limits how many leases take a step before the event loop reads its sockets again. Holders go before waiters.
 ///
-/// SwiftNIO reads only when no task or timer is due. After a short outage, the retries of thousands of leases would keep SwiftNIO from reading the answers, which would cause further retries without end. For a `LeaseHolding`, a delay in this queue has the same effect as a late timer.
+/// SwiftNIO reads only when no task or timer is due. After a short outage, the retries of thousands of leases would
+/// keep SwiftNIO from reading the answers, which would cause further retries without end. For a `LeaseHolding`, a delay
+/// in this queue has the same effect as a late timer.
 final class StepQueue: NIOEventLoopMetricsDelegate {
     private struct State {
         var holders = Deque<@Sendable () -> Void>()

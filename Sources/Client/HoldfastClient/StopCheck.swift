@@ -7,7 +7,8 @@ package enum StopCheck: Equatable {
     /// Waiting does not help.
     case impossible(String)
 
-    /// A controller can stop if there is a leader, and a majority of the voters remains that has caught up, is stable and is fully connected.
+    /// A controller can stop if there is a leader, and a majority of the voters remains that has caught up, is stable
+    /// and is fully connected.
     package init(stopping id: UInt64, in statuses: [ControllerStatus]) {
         let answered = statuses.filter { !$0.memberIDs.isEmpty }
         guard let newest = answered.leader ?? answered.max(by: { $0.appliedIndex ?? 0 < $1.appliedIndex ?? 0 }) else {
@@ -50,7 +51,8 @@ package enum StopCheck: Equatable {
 }
 
 extension [ControllerStatus] {
-    /// Describes the problem if the cluster has fewer than three members, although the client has three or more addresses.
+    /// Describes the problem if the cluster has fewer than three members, although the client has three or more
+    /// addresses.
     package func missingFounders(of addresses: [String]) -> String? {
         let members = self.map(\.memberIDs.count).max() ?? 0
         guard addresses.count >= 3, (1...2).contains(members) else { return nil }
@@ -73,7 +75,8 @@ extension ControllerStatus {
         return self.missingLinks == nil ? "it does not report its links" : nil
     }
 
-    /// Whether this controller has a link to `other`. At least one of the two must report its links, and neither may report this link as missing.
+    /// Whether this controller has a link to `other`. At least one of the two must report its links, and neither may
+    /// report this link as missing.
     fileprivate func hasLink(to other: ControllerStatus) -> Bool {
         (self.missingLinks ?? other.missingLinks) != nil && self.missingLinks?[other.id ?? 0] == nil
             && other.missingLinks?[self.id ?? 0] == nil

@@ -10,7 +10,11 @@ extension Manifold {
     /// Manifold("scheduler", needs: .leadership) { lease in Scheduler(token: lease.token) }
     /// ```
     ///
-    /// If the lease is lost or requested, or the engine shuts down, the engine first stops the workers that need the resource. Then the lease is released. After a loss, the engine cancels the workers that still run when half of `Contender.grace` has passed. When the whole grace period has passed, only the fencing token protects the data that they change. External programs of these workers receive the token, and end in time even if this process is frozen.
+    /// If the lease is lost or requested, or the engine shuts down, the engine first stops the workers that need the
+    /// resource. Then the lease is released. After a loss, the engine cancels the workers that still run when half of
+    /// `Contender.grace` has passed. When the whole grace period has passed, only the fencing token protects the data
+    /// that they change. External programs of these workers receive the token, and end in time even if this process is
+    /// frozen.
     ///
     /// While another program leads, the manifold is a healthy standby, and `Engine.why` names the leader.
     public static func leadership<each I: Input>(

@@ -14,8 +14,11 @@ extension Program {
     /// }
     /// ```
     ///
-    /// The program starts when the lease is granted, with `HOLDFAST_LEASE`, `HOLDFAST_HOLDER` and `HOLDFAST_TOKEN` in its environment.
-    /// While another holder has the lease, the manifold is a healthy standby. The program ends before the lease does, even if the agent is frozen. So do its probe and the programs of all manifolds that need this manifold. The lease is released when all these programs have ended. If the lease is lost earlier, the manifold waits for it again, and `run` throws a `ProgramError`.
+    /// The program starts when the lease is granted, with `HOLDFAST_LEASE`, `HOLDFAST_HOLDER` and `HOLDFAST_TOKEN` in
+    /// its environment. While another holder has the lease, the manifold is a healthy standby. The program ends before
+    /// the lease does, even if the agent is frozen. So do its probe and the programs of all manifolds that need this
+    /// manifold. The lease is released when all these programs have ended. If the lease is lost earlier, the manifold
+    /// waits for it again, and `run` throws a `ProgramError`.
     ///
     /// After a failure, the program waits without its priority for 15 s. That time doubles with each failure in a row.
     /// With `slots`, this many copies can run at once, and `HOLDFAST_SLOT` numbers them from 1.
@@ -57,10 +60,11 @@ extension Program {
 }
 
 extension Graph {
-    /// Lets the program plugins of an agent use the key `lease`, with the file that `ClientConfiguration.loadFromEnvironment()` reads.
+    /// Lets the program plugins of an agent use the key `lease`, with the file that
+    /// `ClientConfiguration.loadFromEnvironment()` reads.
     ///
-    /// The graph is empty if there is no such file for this user. The agent installs it only while a program has a lease.
-    /// Changes of the file apply within two seconds.
+    /// The graph is empty if there is no such file for this user. The agent installs it only while a program has a
+    /// lease. Changes of the file apply within two seconds.
     public static var programLeases: Graph {
         guard let path = ClientConfiguration.defaultPath, access(path, R_OK) == 0 || getenv("HOLDFAST_CONFIG") != nil
         else { return Graph() }

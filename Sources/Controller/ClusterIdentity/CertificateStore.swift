@@ -3,10 +3,11 @@ import HoldfastUtilities
 
 /// Provides the current certificates of a controller, and changes them while it runs. Thread-safe.
 ///
-/// All methods use files, and block the calling thread. If a method throws an error, the current certificates stay in use.
+/// All methods use files, and block the calling thread. If a method throws an error, the current certificates stay in
+/// use.
 ///
-/// The authority is replaced in three steps: `trust`, `useNextAuthority` and `removeOtherAuthorities`. All controllers must complete
-/// one step before any begins the next. Each step can be repeated.
+/// The authority is replaced in three steps: `trust`, `useNextAuthority` and `removeOtherAuthorities`. All controllers
+/// must complete one step before any begins the next. Each step can be repeated.
 package final class CertificateStore: Sendable {
     private let cluster: ClusterDescription
     private let files: IdentityFiles?
@@ -27,7 +28,8 @@ package final class CertificateStore: Sendable {
     /// Whether this controller has the key of an authority, so that it can renew its own certificate.
     package var canRenew: Bool { (try? self.files?.signer(of: self.cluster)) != nil }
 
-    /// Loads the certificate files if they have changed. Then renews the controller's certificate if its renewal is due.
+    /// Loads the certificate files if they have changed. Then renews the controller's certificate if its renewal is
+    /// due.
     package func refresh(now: Date) throws(IdentityError) {
         guard self.files != nil else { return }
         try self.change(now: now) { _ in [:] }
@@ -35,7 +37,8 @@ package final class CertificateStore: Sendable {
         try self.replaceKey(now: now)
     }
 
-    /// Uses the operator's certificate from `settings`, and adds missing names to the controller's own certificate. Returns whether the operator's certificate has changed.
+    /// Uses the operator's certificate from `settings`, and adds missing names to the controller's own certificate.
+    /// Returns whether the operator's certificate has changed.
     package func apply(_ settings: TLSSettings, now: Date) throws(IdentityError) -> Bool {
         self.names.withLock { $0 = settings.names }
         // A problem with one of the two certificates must not affect the other.
@@ -55,7 +58,8 @@ package final class CertificateStore: Sendable {
         return true
     }
 
-    /// Copies the operator's certificate from an earlier store, because the files of that certificate may be invalid by now.
+    /// Copies the operator's certificate from an earlier store, because the files of that certificate may be invalid by
+    /// now.
     package func inherit(from earlier: CertificateStore) {
         let external = earlier.current.external.withLock { $0 }
         self.current.external.withLock { $0 = external }
@@ -68,8 +72,8 @@ package final class CertificateStore: Sendable {
         }
     }
 
-    /// Creates the identity of the new controller `cluster.controllerID`. Returns the contents of its files, by their paths in its data
-    /// directory.
+    /// Creates the identity of the new controller `cluster.controllerID`. Returns the contents of its files, by their
+    /// paths in its data directory.
     package func identityFiles(for cluster: ClusterDescription, now: Date) throws -> [String: String] {
         try cluster.validate()
         guard let files = self.files else { throw IdentityError(.missing, "this controller has no data directory") }
@@ -114,7 +118,8 @@ package final class CertificateStore: Sendable {
         }
     }
 
-    /// Trusts only the authority whose key is in `ca.key`. Throws if another authority has issued this controller's certificate.
+    /// Trusts only the authority whose key is in `ca.key`. Throws if another authority has issued this controller's
+    /// certificate.
     package func removeOtherAuthorities(now: Date) throws(IdentityError) {
         try self.change(now: now) { files in
             [files.authority: try files.signer(of: self.cluster).pem.certificate, files.nextAuthorityKey: ""]

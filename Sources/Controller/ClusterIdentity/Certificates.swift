@@ -36,7 +36,8 @@ package struct Certificates: Sendable {
         min(self.own.expiry, self.issuer.expiry, self.external.withLock { $0?.expiry } ?? .distantFuture)
     }
 
-    /// Whether an authority that `earlier` trusted is not trusted any more. Connections that relied on that authority must then be closed.
+    /// Whether an authority that `earlier` trusted is not trusted any more. Connections that relied on that authority
+    /// must then be closed.
     package func hasRemovedAuthority(since earlier: Certificates) -> Bool {
         !earlier.authorities.allSatisfy(self.authorities.contains)
     }

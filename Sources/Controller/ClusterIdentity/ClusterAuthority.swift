@@ -24,7 +24,8 @@ package struct ClusterAuthority: Sendable {
         self.clusterID = clusterID
         let key = try PrivateKey()
         let certificate = try Certificate(
-            // Each authority needs its own name, because TLS finds the issuer of a certificate by name. Clients recognize its first words.
+            // Each authority needs its own name, because TLS finds the issuer of a certificate by name. Clients
+            // recognize its first words.
             name: "Holdfast cluster \(clusterID) \(UInt32.random(in: .min ... .max))",
             key: key,
             validity: now - 60...now + 20 * Self.year,
@@ -66,7 +67,8 @@ package struct ClusterAuthority: Sendable {
         let certificate = try Certificate(
             name: "controller-\(controller.id)",
             key: key,
-            // The certificate is valid from the same time as the authority, because this machine's clock can be ahead of the clocks of other machines.
+            // The certificate is valid from the same time as the authority, because this machine's clock can be ahead
+            // of the clocks of other machines.
             validity: min(issuer.notBefore, now)...now + lifetime,
             issuer: issuer,
             issuerKey: try PrivateKey(pem: self.pem.privateKey),
@@ -121,7 +123,8 @@ package struct ClusterBootstrap: Sendable {
     /// The name of the administrator's account.
     package static let administrator = "user-admin"
 
-    /// Creates a cluster. If `secret` is set, the cluster uses the secret's authority and administrators, and `administratorToken` is empty.
+    /// Creates a cluster. If `secret` is set, the cluster uses the secret's authority and administrators, and
+    /// `administratorToken` is empty.
     package init(
         controllers: [ClusterController],
         model: String? = nil,

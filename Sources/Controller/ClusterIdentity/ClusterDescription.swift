@@ -15,8 +15,8 @@ package struct ClusterController: Sendable, Hashable, Codable {
         self.peerAddress = peerAddress
     }
 
-    /// Creates a controller from `HOST:PORT`, optionally followed by a comma and the address for other controllers. That address
-    /// is `PORT + 100` by default.
+    /// Creates a controller from `HOST:PORT`, optionally followed by a comma and the address for other controllers.
+    /// That address is `PORT + 100` by default.
     package init(id: UInt64, addresses: Substring) {
         let parts = addresses.split(separator: ",", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
         let usual = (try? HostAndPort(parts[0])).map { HostAndPort(host: $0.host, port: $0.port + 100).description }
@@ -132,15 +132,16 @@ package struct ClusterDescription: Sendable, Hashable, Codable {
 
     /// Checks a list of controllers, whose ids begin with 1.
     ///
-    /// - Parameter isNew: whether these controllers are founding a new cluster. Only an existing cluster can have an even number of controllers.
+    /// - Parameter isNew: whether these controllers are founding a new cluster. Only an existing cluster can have an
+    ///   even number of controllers.
     package static func validate(_ controllers: [ClusterController], isNew: Bool = true) throws(IdentityError) {
         var cluster = Self(clusterID: "", controllerID: 1, model: "", controllers: controllers, accounts: [])
         cluster.lastID = isNew ? nil : UInt64(controllers.count)
         try cluster.validate()
     }
 
-    /// Checks the description. For example, a new cluster must have one, three or five controllers with different ids and
-    /// addresses.
+    /// Checks the description. For example, a new cluster must have one, three or five controllers with different ids
+    /// and addresses.
     package func validate() throws(IdentityError) {
         guard self.lastID != nil || [1, 3, 5].contains(self.controllers.count) else {
             throw IdentityError(

@@ -1,17 +1,20 @@
 package import FoundationEssentials
 package import NIOSSL
 
-/// The credentials that an empty controller (one without data) needs to found or join a cluster. The secret contains no leases, and stays valid until the authority is replaced.
+/// The credentials that an empty controller (one without data) needs to found or join a cluster. The secret contains no
+/// leases, and stays valid until the authority is replaced.
 package struct ClusterSecret: Sendable, Codable {
     package static let largestFile = 64 << 10
-    /// The certificate of an empty controller contains this text instead of a cluster's id, so that no member accepts the controller as a peer.
+    /// The certificate of an empty controller contains this text instead of a cluster's id, so that no member accepts
+    /// the controller as a peer.
     private static let noCluster = "none"
 
     private let certificate: String
     private let key: String
     /// The administrators of a new cluster.
     package var accounts: [Account]
-    /// The addresses of the only cluster that this secret can found. If nil, the secret can only join or restore a cluster.
+    /// The addresses of the only cluster that this secret can found. If nil, the secret can only join or restore a
+    /// cluster.
     package private(set) var founders: [String]?
 
     private enum CodingKeys: String, CodingKey {

@@ -2,7 +2,8 @@ package import FoundationEssentials
 import HoldfastUtilities
 package import NIOSSL
 
-/// The identity of this controller: its cluster, and its certificates. Copies share the certificates, which can be renewed.
+/// The identity of this controller: its cluster, and its certificates. Copies share the certificates, which can be
+/// renewed.
 package struct ControllerIdentity: Sendable {
     /// The description of the cluster at the time when the identity was loaded. `members` has the current controllers.
     package let cluster: ClusterDescription
@@ -11,16 +12,16 @@ package struct ControllerIdentity: Sendable {
     package var starts: StartHistory?
     package let certificates: CertificateStore
 
-    /// The TLS context for a new connection to the API server. Clients can connect without a certificate. But if a client sends a
-    /// certificate, this cluster's authority must have issued it.
+    /// The TLS context for a new connection to the API server. Clients can connect without a certificate. But if a
+    /// client sends a certificate, this cluster's authority must have issued it.
     package var serverTLS: NIOSSLContext { self.certificates.current.serverTLS }
     /// The TLS context for a new connection to the port for clients; see `TLSSettings`.
     package var clientPortTLS: NIOSSLContext {
         let current = self.certificates.current
         return current.external.withLock { $0 == nil } ? current.serverTLS : current.clientPortTLS
     }
-    /// The TLS context for a new connection to another controller. It uses this controller's certificate and trusts only this
-    /// cluster's authority.
+    /// The TLS context for a new connection to another controller. It uses this controller's certificate and trusts
+    /// only this cluster's authority.
     package var peerTLS: NIOSSLContext { self.certificates.current.peerTLS }
 
     package var clusterID: String { self.cluster.clusterID }

@@ -1,6 +1,7 @@
 import HoldfastUtilities
 
-/// How a controller without data becomes a member of a cluster. The controller queries the other controllers. Then it founds a cluster, joins one, or waits.
+/// How a controller without data becomes a member of a cluster. The controller queries the other controllers. Then it
+/// founds a cluster, joins one, or waits.
 ///
 /// The calls use the port for controllers. Both sides prove with their certificates that they have the `ClusterSecret`.
 /// Release 0.8 sends none of the optional fields except `replacedID`.
@@ -27,7 +28,8 @@ package enum Enrolment {
         /// The responder's own address. Stale DNS can lead two names to the same controller.
         package let address: String
         package let state: State
-        /// The members of the cluster if the responder is a member. Otherwise, the controllers in the responder's settings.
+        /// The members of the cluster if the responder is a member. Otherwise, the controllers in the responder's
+        /// settings.
         package let controllers: [ClusterController]
         /// A random text that identifies the process of an empty controller.
         package var process: String?
@@ -43,9 +45,11 @@ package enum Enrolment {
     package struct Request: Codable, Sendable, Hashable {
         package let cluster: String
         package let controller: ClusterController
-        /// The id of the former member at this address. The leader compares this id, so that a delayed request cannot remove a member that a later request has added.
+        /// The id of the former member at this address. The leader compares this id, so that a delayed request cannot
+        /// remove a member that a later request has added.
         package let replacedID: UInt64?
-        /// The caller's `Answer.process`. The leader checks that the process at the caller's address answers with the same value.
+        /// The caller's `Answer.process`. The leader checks that the process at the caller's address answers with the
+        /// same value.
         package let process: String?
     }
 
@@ -94,7 +98,8 @@ package enum Enrolment {
                     + "If their data is lost, see 'Restore a backup' in containers.md"
             )
         }
-        // A leader of release 0.8 does not verify the address. So this controller must have received its own answer from that address.
+        // A leader of release 0.8 does not verify the address. So this controller must have received its own answer
+        // from that address.
         guard leader.protocols != nil || answers[own.address]?.process == own.process else {
             return .wait(reason: "\(own.address) does not lead to this controller: check \"address\" and DNS")
         }

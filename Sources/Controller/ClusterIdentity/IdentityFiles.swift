@@ -72,7 +72,8 @@ package struct IdentityFiles: Sendable, Hashable {
         )
     }
 
-    /// Throws if another release has written the data directory in a format that this release cannot read. Changes no file.
+    /// Throws if another release has written the data directory in a format that this release cannot read. Changes no
+    /// file.
     ///
     /// Accepts a missing or damaged `cluster.json`, which `readDescription` reports.
     package func checkVersion() throws(IdentityError) {

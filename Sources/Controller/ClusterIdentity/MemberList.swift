@@ -13,12 +13,14 @@ package struct Members: Sendable, Hashable {
 
     private var lastKnownID: UInt64 { self.lastID ?? self.controllers.map(\.id).max() ?? 0 }
 
-    /// Whether a controller is certainly not a member. Returns false for an id that is larger than all known ids, because that controller may have been added recently.
+    /// Whether a controller is certainly not a member. Returns false for an id that is larger than all known ids,
+    /// because that controller may have been added recently.
     package func excludes(_ id: UInt64) -> Bool { id <= self.lastKnownID && !self.controllers.contains { $0.id == id } }
 
     /// Replaces the members with those in a committed entry of the Raft log.
     ///
-    /// After a restart, a controller applies old entries again. Merging an old entry never adds a removed controller again, and never removes a controller that was added later.
+    /// After a restart, a controller applies old entries again. Merging an old entry never adds a removed controller
+    /// again, and never removes a controller that was added later.
     package mutating func merge(_ committed: Members) {
         guard let lastID = committed.lastID, lastID >= self.lastKnownID else { return }
         self = Members(controllers: committed.controllers.filter { !self.excludes($0.id) }, lastID: lastID)

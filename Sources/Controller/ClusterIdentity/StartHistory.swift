@@ -1,7 +1,8 @@
 import FoundationEssentials
 import HoldfastUtilities
 
-/// The latest starts of a controller, each with a random id. A copy of a disk lacks the starts that came after the copy was made.
+/// The latest starts of a controller, each with a random id. A copy of a disk lacks the starts that came after the copy
+/// was made.
 package struct Starts: Sendable, Hashable, Codable {
     /// The number of ids that are kept.
     package static let limit = 64
@@ -31,8 +32,9 @@ package struct Starts: Sendable, Hashable, Codable {
 
 /// The starts of this controller, and the last start that it has seen of each other controller. Thread-safe.
 ///
-/// Controllers exchange their starts when they connect. If a controller lacks a start that another controller has seen, its disk or
-/// virtual machine was set back to an earlier time. The same is true if it lacks a committed log entry that it has acknowledged.
+/// Controllers exchange their starts when they connect. If a controller lacks a start that another controller has seen,
+/// its disk or virtual machine was set back to an earlier time. The same is true if it lacks a committed log entry that
+/// it has acknowledged.
 package final class StartHistory: Sendable {
     private struct Stored: Codable, Equatable {
         var own = Starts()
@@ -55,7 +57,8 @@ package final class StartHistory: Sendable {
 
     /// Reads the history from a file, which may be missing, and saves a new start.
     ///
-    /// If the disk is full, the controller continues without a new start. Throws with the code `refused` if the controller must not run.
+    /// If the disk is full, the controller continues without a new start. Throws with the code `refused` if the
+    /// controller must not run.
     package init(path: String) throws(IdentityError) {
         var stored = Stored()
         if FileManager.default.fileExists(atPath: path) {
@@ -78,7 +81,8 @@ package final class StartHistory: Sendable {
     /// The starts to send to other controllers. `nil` if none could be saved so far.
     package var own: Starts? { self.state.withLock { $0.stored.own.ids.isEmpty ? nil : $0.stored.own } }
 
-    /// Records the starts that another controller has sent. Returns false, and records nothing, if that controller's disk is outdated.
+    /// Records the starts that another controller has sent. Returns false, and records nothing, if that controller's
+    /// disk is outdated.
     package func accept(_ starts: Starts, from peer: UInt64) -> Bool {
         self.change { state in
             guard state.stored.peers["\(peer)"].map(starts.follow) ?? true else { return false }
@@ -87,7 +91,8 @@ package final class StartHistory: Sendable {
         }
     }
 
-    /// Records that a controller, which can be this one, has stored the committed entry `index`. The index is written to the file together with the next change of the history.
+    /// Records that a controller, which can be this one, has stored the committed entry `index`. The index is written
+    /// to the file together with the next change of the history.
     package func record(_ index: UInt64, acknowledgedBy peer: UInt64) {
         self.state.withLock { state in
             state.stored.acknowledged[peer] = max(index, state.stored.acknowledged[peer] ?? 0)
@@ -97,7 +102,8 @@ package final class StartHistory: Sendable {
     /// The last committed entry that a controller, which can be this one, is known to have stored, or 0.
     package func acknowledged(by peer: UInt64) -> UInt64 { self.state.withLock { $0.stored.acknowledged[peer] ?? 0 } }
 
-    /// The last committed entry that this controller has acknowledged, according to the other controllers. This controller's log must not end before that entry.
+    /// The last committed entry that this controller has acknowledged, according to the other controllers. This
+    /// controller's log must not end before that entry.
     package var requiredIndex: UInt64 { self.state.withLock { $0.requiredIndex } }
 
     package func require(_ index: UInt64) { self.state.withLock { $0.requiredIndex = max($0.requiredIndex, index) } }
@@ -108,7 +114,8 @@ package final class StartHistory: Sendable {
     /// Records that this controller must never run again.
     package func refuse(_ reason: String) { self.change { $0.stored.refusal = $0.stored.refusal ?? reason } }
 
-    /// Returns a stream that receives one element immediately, and another whenever the history may have changed. Only the newest stream receives elements.
+    /// Returns a stream that receives one element immediately, and another whenever the history may have changed. Only
+    /// the newest stream receives elements.
     package func changes() -> AsyncStream<Void> {
         let (stream, continuation) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         self.change { $0.observer = continuation }

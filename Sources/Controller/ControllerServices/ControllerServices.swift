@@ -23,7 +23,8 @@ extension Input where Self == Resource<any TopicAccess> {
 }
 
 extension Input where Self == Resource<any MetricsFactory> {
-    /// Creates metrics that appear in the controller's `/metrics`, for example with `Counter(label: "runs", factory: metrics)`.
+    /// Creates metrics that appear in the controller's `/metrics`, for example with
+    /// `Counter(label: "runs", factory: metrics)`.
     ///
     /// Their names begin with `holdfast_`. This counter is called `holdfast_runs_total`.
     public static var metrics: Self { .init("plugin-metrics") }

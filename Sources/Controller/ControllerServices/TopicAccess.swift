@@ -8,7 +8,8 @@ public protocol TopicAccess: Sendable {
     /// - Parameters:
     ///   - message: up to 64 KiB.
     ///   - topic: a name with from 1 to 200 bytes. All plugins share the topics, so begin it with the plugin's name.
-    /// - Throws: `ControllerServiceError` with the code `notValid` if the message is too large or the topic's name has an invalid length.
+    /// - Throws: `ControllerServiceError` with the code `notValid` if the message is too large or the topic's name has
+    ///   an invalid length.
     func publish(_ message: [UInt8], on topic: String) throws(ControllerServiceError)
 
     /// Returns a stream of the messages that are published on `topic` from now on. The subscription ends when the

@@ -10,7 +10,8 @@ final class ElfFile {
         var isDefined: Bool { self.entry.st_shndx != SHN_UNDEF }
     }
 
-    /// Longer names are cut, so that a damaged table cannot occupy much memory. The names that the loader looks for are shorter.
+    /// Longer names are cut, so that a damaged table cannot occupy much memory. The names that the loader looks for are
+    /// shorter.
     private static let longestName = 64
 
     private let handle: OpaquePointer

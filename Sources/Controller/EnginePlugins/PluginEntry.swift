@@ -1,6 +1,7 @@
 public import DependencyEngine
 
-/// Passes the type of a plugin from its shared object to the program. Only the file `Entry.swift` of the plugin SDK uses this class.
+/// Passes the type of a plugin from its shared object to the program. Only the file `Entry.swift` of the plugin SDK
+/// uses this class.
 ///
 /// Both the plugin and the program can use the class, because a plugin does not contain its own copy of this module.
 public final class PluginEntry {

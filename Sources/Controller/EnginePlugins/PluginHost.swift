@@ -31,7 +31,8 @@ package struct PluginHost: Sendable, Hashable {
         return SharedObject.containing(address)
     }
 
-    /// Reads the id with which the linker identifies this build. This works even if the program's file has been replaced since its start.
+    /// Reads the id with which the linker identifies this build. This works even if the program's file has been
+    /// replaced since its start.
     private static func buildID() -> String? {
         let descriptor = open("/proc/self/exe", O_RDONLY | O_CLOEXEC)
         defer { close(descriptor) }

@@ -25,9 +25,11 @@ package struct PluginLoader: Sendable {
     /// The checksum of the version whose code is in the process. Nil if no file with this name was loaded.
     package func loadedChecksum(of name: String) -> UInt64? { self.copies.withLock { $0[name]?.checksum } }
 
-    /// Loads a private copy of a plugin, and returns its main type. If the file itself were loaded, overwriting it would crash the process.
+    /// Loads a private copy of a plugin, and returns its main type. If the file itself were loaded, overwriting it
+    /// would crash the process.
     ///
-    /// If a file with this name is already loaded, only checks the new version, and returns the type from the version that is already loaded.
+    /// If a file with this name is already loaded, only checks the new version, and returns the type from the version
+    /// that is already loaded.
     package func load(_ bytes: [UInt8], named name: String, checksum: UInt64) throws(SharedObjectError)
         -> any EnginePlugin.Type
     {
@@ -40,7 +42,8 @@ package struct PluginLoader: Sendable {
 
     private func open(_ bytes: [UInt8], named name: String, checksum: UInt64) throws(SharedObjectError) -> SharedObject
     {
-        // The copy is a file in memory, which can be loaded even if all writable file systems forbid executing code. `memfd_create` is looked up by name, because Swift's module of the C library does not declare it.
+        // The copy is a file in memory, which can be loaded even if all writable file systems forbid executing code.
+        // `memfd_create` is looked up by name, because Swift's module of the C library does not declare it.
         typealias Function = @convention(c) (UnsafePointer<CChar>, UInt32) -> Int32
         let closeOnExec: UInt32 = 1
         let descriptor =

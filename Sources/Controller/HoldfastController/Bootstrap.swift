@@ -70,7 +70,8 @@ package struct Bootstrap: Sendable {
         if let data = FileManager.default.contents(atPath: self.recordFile) {
             return try? JSONDecoder().decode(Record.self, from: data)
         }
-        // The file with the record is missing. Read the addresses from the client configuration, and assume the defaults for all other options.
+        // The file with the record is missing. Read the addresses from the client configuration, and assume the
+        // defaults for all other options.
         guard let addresses = try? ClientConfiguration.load(path: self.clientFile).controllers else { return nil }
         return Record(
             controllers: zip(1..., addresses).map { ClusterController(id: $0, addresses: $1[...]) },
@@ -114,7 +115,8 @@ package struct Bootstrap: Sendable {
         let lastToken = FencingToken(max(self.tokensAbove, Self.microsecondsSince1970))
         let restored = try self.backup.map { try self.restore($0, tokensAbove: lastToken) }
         var state = restored?.state ?? LeaseState(lastToken: lastToken)
-        // The cursor base comes from the clock. The cursors of an earlier cluster could reach this base only if that cluster had written 1,024 log entries per microsecond.
+        // The cursor base comes from the clock. The cursors of an earlier cluster could reach this base only if that
+        // cluster had written 1,024 log entries per microsecond.
         state.beginCluster(cursorBase: Self.microsecondsSince1970 * 1_024, salt: .random(in: .min ... .max))
         let snapshot = state.encodedSnapshot()
         let cluster = try ClusterBootstrap(controllers: self.controllers, model: restored?.model, secret: secret)
@@ -124,7 +126,8 @@ package struct Bootstrap: Sendable {
         return (cluster, lastToken)
     }
 
-    /// Writes `secret.json` and `client.json` for controllers that found their cluster themselves. Returns false if they already exist.
+    /// Writes `secret.json` and `client.json` for controllers that found their cluster themselves. Returns false if
+    /// they already exist.
     package func writeSecret() throws -> Bool {
         try ClusterDescription.validate(self.controllers)
         let (file, addresses) = ("\(self.directory)/secret.json", self.controllers.map(\.address))
@@ -172,7 +175,8 @@ package struct Bootstrap: Sendable {
                 ? "restore it with the release that wrote it, and then upgrade" : "use another backup"
             throw ConfigurationError("\(path) cannot be restored (\(error)): \(remedy)")
         }
-        // The old cluster may have issued tokens after the backup. Only a correct clock makes the new tokens larger than those.
+        // The old cluster may have issued tokens after the backup. Only a correct clock makes the new tokens larger
+        // than those.
         let isClockValid = Self.microsecondsSince1970 > max(state.lastToken.rawValue, header.seconds * 1_000_000)
         guard isClockValid || self.tokensAbove > state.lastToken.rawValue else {
             throw ConfigurationError(

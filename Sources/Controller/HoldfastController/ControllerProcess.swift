@@ -93,9 +93,9 @@ private struct ControllerProcess: Supervised {
 
     /// Configures the C library so that it reuses most freed memory instead of returning it to the kernel.
     ///
-    /// Each snapshot allocates and frees several megabytes. The kernel clears new memory before it can be used, and this would
-    /// delay Raft's event loop. Free memory at the end of a thread's heap is still returned, because `releaseFreeMemory` cannot
-    /// release it later.
+    /// Each snapshot allocates and frees several megabytes. The kernel clears new memory before it can be used, and
+    /// this would delay Raft's event loop. Free memory at the end of a thread's heap is still returned, because
+    /// `releaseFreeMemory` cannot release it later.
     ///
     /// `mallopt` is looked up by name, because Swift's module for the C library does not declare it.
     static func keepMemory() {

@@ -4,7 +4,8 @@ package import HoldfastClusterIdentity
 import HoldfastLeases
 
 extension ControllerConfiguration {
-    /// Reads the cluster's secret from the data directory. The secret leaves out the tokens that have been revoked so far, so a cluster that is founded with it does not accept them.
+    /// Reads the cluster's secret from the data directory. The secret leaves out the tokens that have been revoked so
+    /// far, so a cluster that is founded with it does not accept them.
     package func currentSecret() throws -> ClusterSecret {
         guard !FirstData(directory: self.dataDirectory).isMissing else {
             throw IdentityError(.missing, "\(self.dataDirectory) has no data: run this on a member of the cluster")
@@ -64,7 +65,8 @@ extension ControllerConfiguration {
 
     /// Returns the problem and its remedy if the file is not a secret with this controller's authority.
     private func problem(withSecretAt path: String) -> String? {
-        // If the data directory is damaged, there is nothing to compare. The workers report that damage when they start.
+        // If the data directory is damaged, there is nothing to compare. The workers report that damage when they
+        // start.
         guard let current = try? ClusterSecret(of: self.identityFiles) else { return nil }
         let remedy = "see 'Renew the secret' in containers.md"
         guard let given = try? ClusterSecret(path: path) else { return "\(path) is unreadable or invalid; \(remedy)" }

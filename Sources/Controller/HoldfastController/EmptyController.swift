@@ -14,7 +14,8 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 
-/// Carries out the steps of an `Enrolment` before the controller's workers start. Meanwhile, it answers other empty controllers and probes.
+/// Carries out the steps of an `Enrolment` before the controller's workers start. Meanwhile, it answers other empty
+/// controllers and probes.
 struct EmptyController: Sendable {
     private static let pause = Duration.milliseconds(500)
 
@@ -56,7 +57,8 @@ struct EmptyController: Sendable {
 
     /// Throws if a variable looks like a misspelling of `HOLDFASTD_RESTORE_FROM`.
     ///
-    /// The usual warning about unknown variables is not enough, because the cluster would be founded without its backup.
+    /// The usual warning about unknown variables is not enough, because the cluster would be founded without its
+    /// backup.
     private static func rejectMisspeltRestore() throws(ConfigurationError) {
         let correct = "HOLDFASTD_RESTORE_FROM"
         for name in AgentProcess.initialEnvironment.keys.sorted()
@@ -98,7 +100,8 @@ struct EmptyController: Sendable {
     private func attempt(toFill data: FirstData, asking known: inout [ClusterController]) async throws -> String? {
         let (asked, list) = (known, self.settings.controllers)
         let (answers, problems) = await self.ask(asked)
-        // Also ask the members that the answers name. After the cluster has grown, its leader can be missing from this controller's list.
+        // Also ask the members that the answers name. After the cluster has grown, its leader can be missing from this
+        // controller's list.
         var seen: Set<String> = []
         known = (list + answers.filter { $0 == $1.address }.values.flatMap(\.members)).filter {
             seen.insert($0.address).inserted
@@ -178,7 +181,8 @@ struct EmptyController: Sendable {
 
     private func listen(on address: HostAndPort, socket: Int32? = nil) async throws -> HTTPServer {
         let handler = EnrolmentHandler { self.description }
-        // Use the operator's certificate too. Clients that trust only that certificate must get the answer that sends them to another controller.
+        // Use the operator's certificate too. Clients that trust only that certificate must get the answer that sends
+        // them to another controller.
         _ = try? self.identity.certificates.apply(self.settings.tls, now: Date())
         return try await HTTPServer.bind(
             host: address.host,

@@ -3,7 +3,8 @@ import Glibc
 import HoldfastClusterIdentity
 import HoldfastResources
 
-/// Fills an empty data directory completely or not at all. The directory can be a mount point, so it cannot be replaced by renaming another directory.
+/// Fills an empty data directory completely or not at all. The directory can be a mount point, so it cannot be replaced
+/// by renaming another directory.
 ///
 /// The methods block the calling thread.
 struct FirstData {

@@ -1,6 +1,7 @@
 /// The controller's events in the journal. An event is a log line with the metadata `event`.
 package enum JournalEvents {
-    /// The `MESSAGE_ID` of each event in Packaging/systemd/holdfast.catalog. Operators rely on these ids, so never change one.
+    /// The `MESSAGE_ID` of each event in Packaging/systemd/holdfast.catalog. Operators rely on these ids, so never
+    /// change one.
     package static let messageIDs = [
         "agent-started": "7d2ec87607fe4441824206799292a370",
         "agent-ready": "9d7519cbb4f2454d850d75e2a9ec1892",

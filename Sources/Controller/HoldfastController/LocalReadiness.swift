@@ -5,7 +5,8 @@ import NIOPosix
 import NIOSSL
 
 extension ControllerConfiguration {
-    /// Requests `/ready` from the controller with these settings on this host. Returns why it is not ready, or nil if it is.
+    /// Requests `/ready` from the controller with these settings on this host. Returns why it is not ready, or nil if
+    /// it is.
     package func readinessProblem() async throws -> String? {
         var tls = TLSConfiguration.makeClientConfiguration()
         // The request contains no secret, and an empty controller has no files with which to check its certificate.

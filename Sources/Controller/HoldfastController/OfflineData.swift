@@ -20,7 +20,8 @@ extension ControllerConfiguration {
         try LogOrigin.adopt(directory.raftLog)
     }
 
-    /// Performs the same checks as a starting controller, and applies all log entries, without changing the directory. Returns a summary.
+    /// Performs the same checks as a starting controller, and applies all log entries, without changing the directory.
+    /// Returns a summary.
     package func checkData() throws -> String {
         try self.withCopy { copy in
             try LogOrigin.check(DataDirectory(path: self.dataDirectory).raftLog)
@@ -60,7 +61,8 @@ extension ControllerConfiguration {
                 $0.kind == .command && (try? state.apply(entry: $0.payload, answering: false)) != nil
             }
             let models = [remains?.model, cluster?.model].compactMap { $0 }.filter { UUID(uuidString: $0) != nil }
-            // The log and the cluster's description both name the model, and either can be damaged. So prefer a model that has leases.
+            // The log and the cluster's description both name the model, and either can be damaged. So prefer a model
+            // that has leases.
             guard let model = models.first(where: { !state.list(model: $0, limit: 1).isEmpty }) ?? models.first,
                 snapshot != nil || applied > 0
             else {
@@ -87,7 +89,8 @@ extension ControllerConfiguration {
         }
     }
 
-    /// Calls `body` with a temporary copy of the directory, because opening the log or the identity can change their files.
+    /// Calls `body` with a temporary copy of the directory, because opening the log or the identity can change their
+    /// files.
     private func withCopy(_ body: (DataDirectory) throws -> String) throws -> String {
         let (original, files) = (DataDirectory(path: self.dataDirectory), FileManager.default)
         try original.checkVersion()

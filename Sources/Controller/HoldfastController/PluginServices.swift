@@ -7,8 +7,8 @@ import HoldfastResources
 import ProcessWorkers
 
 extension Manifold {
-    /// Gives plugins access to the controller. The module `ControllerServices` declares the resources, because the plugin SDK does
-    /// not contain the types of the controller's own workers.
+    /// Gives plugins access to the controller. The module `ControllerServices` declares the resources, because the
+    /// plugin SDK does not contain the types of the controller's own workers.
     ///
     /// - Parameter metrics: the factory for the metrics of plugins.
     static func pluginServices(metrics: any MetricsFactory) -> [Manifold] {

@@ -21,5 +21,6 @@ package protocol APIServer: Sendable {
     func acceptPeers(_ acceptor: PeerAcceptor?)
 }
 
-/// Accounts with this prefix can never log in. These accounts record the addresses of removed controllers, or are unused join tokens of release 0.8.
+/// Accounts with this prefix can never log in. These accounts record the addresses of removed controllers, or are
+/// unused join tokens of release 0.8.
 package let reservedAccountPrefix = "user-join-"

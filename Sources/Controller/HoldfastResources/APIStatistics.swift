@@ -40,8 +40,8 @@ package struct APIStatistics: Sendable, Hashable {
 
     /// The client connections to one endpoint.
     package struct Connections: Sendable, Hashable {
-        /// `controller` for connections to the path `/api`, `model` for connections to `/model/<uuid>/api`, and `http` for
-        /// plain requests.
+        /// `controller` for connections to the path `/api`, `model` for connections to `/model/<uuid>/api`, and `http`
+        /// for plain requests.
         package var endpoint: String
         /// The number of connections that are open at present.
         package var open: Int

@@ -2,7 +2,8 @@ package import DependencyEngine
 import HoldfastConsensus
 import HoldfastLeases
 
-/// A worker without which the controller cannot grant claims. Their dependencies, such as `operation-hub`, are not listed, because an outage of a dependency also stops a listed worker.
+/// A worker without which the controller cannot grant claims. Their dependencies, such as `operation-hub`, are not
+/// listed, because an outage of a dependency also stops a listed worker.
 package enum EssentialWorker: String, Sendable, CaseIterable {
     case raft
     case apiServer = "apiserver"
@@ -20,7 +21,8 @@ package struct WorkerOutage: Sendable, Equatable {
     package var worker: EssentialWorker
     /// The leader's id if the worker belongs to the leader, and not to this controller.
     package var leader: UInt64?
-    /// Names the worker and the cause. The text contains no error message, because clients can read the text without a log-in.
+    /// Names the worker and the cause. The text contains no error message, because clients can read the text without a
+    /// log-in.
     package var problem: String
 
     package init(_ worker: EssentialWorker, ofLeader leader: UInt64? = nil, problem: String) {
@@ -39,11 +41,13 @@ package struct WorkerOutage: Sendable, Equatable {
 
 /// Whether a controller can grant claims, and the reason if it cannot.
 ///
-/// Only this type makes that decision. `/health`, `holdfast status`, the dashboard, the metrics, systemd's status and the code that ends waits all use it.
+/// Only this type makes that decision. `/health`, `holdfast status`, the dashboard, the metrics, systemd's status and
+/// the code that ends waits all use it.
 package struct ControllerHealth: Sendable, Equatable {
     package enum State: Sendable {
         case serving
-        /// An election or a restart of Raft is in progress. Clients stay connected, because the interruption usually takes about a second.
+        /// An election or a restart of Raft is in progress. Clients stay connected, because the interruption usually
+        /// takes about a second.
         case interrupted
         /// The problem has lasted for several seconds.
         case failing
@@ -75,14 +79,16 @@ package struct ControllerHealth: Sendable, Equatable {
             self.problem = raft?.health.problem
         }
         self.outages = outages.filter { $0.leader == nil }
-        // A leader does not redirect its clients until there is a new leader. The exception is an outage of a worker that every controller runs, because other controllers can already serve the clients in that case.
+        // A leader does not redirect its clients until there is a new leader. The exception is an outage of a worker
+        // that every controller runs, because other controllers can already serve the clients in that case.
         let awaitsSuccessor = raft?.role == .leader && outages.allSatisfy(\.worker.isLeaderDuty)
         self.endsWaits = self.state == .failing && !awaitsSuccessor
         // Operations wait for an election until their time-out, because the whole cluster may lack a leader.
         self.endsOperations = self.endsWaits && (raft?.health != .isolated || !outages.isEmpty)
     }
 
-    /// Reads the current health from the outputs of the workers `raft` and `health-monitor`, which are `nil` while these do not run.
+    /// Reads the current health from the outputs of the workers `raft` and `health-monitor`, which are `nil` while
+    /// these do not run.
     package init(raft: (any RaftService)?, monitor: Watched<Health>?) {
         self.init(raft: raft?.status, outages: monitor?.current.outages ?? [])
     }

@@ -2,7 +2,8 @@ import DependencyEngine
 package import HoldfastTiming
 package import HoldfastUtilities
 
-/// The engine's clock, with times that count from the boot of the machine. Workers pass such deadlines to Raft and to event loops.
+/// The engine's clock, with times that count from the boot of the machine. Workers pass such deadlines to Raft and to
+/// event loops.
 package struct EngineUptimeClock: UptimeClock {
     fileprivate let clock = EngineClock.current
 

@@ -14,7 +14,8 @@ package struct Health: Sendable {
     package var droppedLogLines = 0
     /// The reason for each rejected plugin.
     package var rejectedPlugins: [String] = []
-    /// The essential workers that have been down for longer than a restart takes. `ControllerHealth` decides which of them matter for the controller's role.
+    /// The essential workers that have been down for longer than a restart takes. `ControllerHealth` decides which of
+    /// them matter for the controller's role.
     package var outages: [WorkerOutage] = []
 
     package init() {}
@@ -22,8 +23,8 @@ package struct Health: Sendable {
 
 /// The state of all controllers, their alarms and their history. Thread-safe.
 package protocol ClusterReports: Sendable {
-    /// Waits for a newer state than the one with this cursor, which takes at most about a second, and returns it as JSON. Returns `nil`
-    /// if the worker is not running.
+    /// Waits for a newer state than the one with this cursor, which takes at most about a second, and returns it as
+    /// JSON. Returns `nil` if the worker is not running.
     ///
     /// - Parameter showsErrors: whether alarms contain error messages.
     /// - Parameter showsModel: whether to include the monitored leases of the model with this name.

@@ -14,7 +14,8 @@ package struct LeaseRecord: Sendable, Hashable {
     package var candidates: Int
     /// The first ten candidates. Only a check of at most 64 leases lists them, so that responses stay small.
     package var firstCandidates: [RankedCandidate] = []
-    /// When the tenure began, in milliseconds since 1970. Only a check of a few leases sets this value, and only while the lease's history contains the tenure.
+    /// When the tenure began, in milliseconds since 1970. Only a check of a few leases sets this value, and only while
+    /// the lease's history contains the tenure.
     package var start: UInt64?
 
     package init(key: LeaseKey, grant: Grant?, isPinned: Bool, candidates: Int = 0) {
@@ -91,10 +92,11 @@ package protocol LeaseService: Sendable {
     /// An operation that is sent twice with the same id and time limit (`notAfter`) is applied only once.
     func perform(_ call: LeaseCall)
 
-    /// Returns the current holder of each lease, or `nil` for a free lease without pins. Linearizable: the result includes all
-    /// changes that were complete before the call.
+    /// Returns the current holder of each lease, or `nil` for a free lease without pins. Linearizable: the result
+    /// includes all changes that were complete before the call.
     func check(_ keys: [LeaseKey], timeout: Duration) async throws -> [LeaseRecord?]
-    /// Returns up to `query.limit` held or pinned leases, sorted by key. The result is linearizable, like that of `check`.
+    /// Returns up to `query.limit` held or pinned leases, sorted by key. The result is linearizable, like that of
+    /// `check`.
     func list(_ query: LeaseQuery, timeout: Duration) async throws -> [LeaseRecord]
     /// Returns the latest tenures of a lease, oldest first. The result is linearizable, like that of `check`.
     func history(_ key: LeaseKey, timeout: Duration) async throws -> [Tenure]

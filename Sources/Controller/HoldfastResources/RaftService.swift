@@ -110,13 +110,14 @@ package protocol RaftService: Sendable {
     /// If this controller installs a snapshot of the leader, it skips some log entries. Their changes are missing in
     /// the stream. In their place, it contains an element whose `gap` is true.
     ///
-    /// - Parameter handleDirectly: called on Raft's event loop with each element for which the reader already waits, so it must be
-    ///   fast. If it returns true, the element is not added to the stream, and the reader is not woken.
+    /// - Parameter handleDirectly: called on Raft's event loop with each element for which the reader already waits, so
+    ///   it must be fast. If it returns true, the element is not added to the stream, and the reader is not woken.
     func events(handleDirectly: @escaping @Sendable (LeaseEvents) -> Bool) -> AsyncStream<LeaseEvents>
     /// Proposes a log entry so that global time advances. Does nothing on a follower. Also does nothing while another
     /// log entry is being replicated, because that entry advances global time too.
     func tickClock()
-    /// Returns when Raft's event loop has responded and the current write to the disk has ended, or if Raft has stopped.
+    /// Returns when Raft's event loop has responded and the current write to the disk has ended, or if Raft has
+    /// stopped.
     func ping() async
     /// The functions for administrators, if this service has them.
     var administration: (any RaftAdministration)? { get }
@@ -136,7 +137,8 @@ package protocol RaftAdministration: Sendable {
     func remove(_ id: UInt64, isConfirmed: Bool) async throws(AdministrationError)
     /// Whether a controller has sent a message within the last election time-out.
     func isReachable(_ id: UInt64) async -> Bool
-    /// Tries to make another controller the leader, and returns when the attempt has ended. With `nil`, the leader chooses one.
+    /// Tries to make another controller the leader, and returns when the attempt has ended. With `nil`, the leader
+    /// chooses one.
     func transferLeadership(to id: UInt64?) async throws(AdministrationError)
     /// Encodes this controller's state. Returns `nil` if it cannot do so at the moment.
     ///

@@ -145,7 +145,8 @@ struct LogDatabase {
         return snapshot
     }
 
-    /// Reads the entries with these indexes, or all entries. Keeps only the newest payloads in memory, up to a total size of `bytes`; see `DurableState.releasedSizes`.
+    /// Reads the entries with these indexes, or all entries. Keeps only the newest payloads in memory, up to a total
+    /// size of `bytes`; see `DurableState.releasedSizes`.
     func loadEntries(_ indexes: Range<LogIndex>? = nil, keeping bytes: Int = .max) throws -> (
         first: LogIndex?, entries: [Entry], releasedSizes: [Int]
     ) {
@@ -194,7 +195,8 @@ struct LogDatabase {
         try self.append(start.entries, at: start.firstIndex)
     }
 
-    /// Increases the log's number of uses, and returns the new number. Throws if the stored number is less than `expected`. See `LogOrigin.uses`.
+    /// Increases the log's number of uses, and returns the new number. Throws if the stored number is less than
+    /// `expected`. See `LogOrigin.uses`.
     func countUse(after expected: UInt64) throws -> UInt64 {
         let uses = try self.database.fetchNumber("SELECT count FROM use") ?? 0
         guard uses >= expected, uses < Int64.max else {
@@ -281,8 +283,8 @@ struct LogDatabase {
                 .number(UInt64(snapshot.data.count)), .number(Self.checksum(of: snapshot, configuration)),
             ]
         )
-        // Write the data separately, because an INSERT would copy all of it in memory. This saves memory only if `data` is
-        // the last column.
+        // Write the data separately, because an INSERT would copy all of it in memory. This saves memory only if `data`
+        // is the last column.
         try self.database.overwriteBlob(table: "snapshot", column: "data", row: 1, with: snapshot.data)
     }
 
@@ -293,7 +295,8 @@ struct LogDatabase {
 
     // MARK: Detecting lost data
 
-    /// Counts the current transaction, and returns the new count. Also records where the log ends, and the vote's checksum.
+    /// Counts the current transaction, and returns the new count. Also records where the log ends, and the vote's
+    /// checksum.
     func countCommit() throws -> UInt64 {
         try self.database.run(
             """
@@ -304,7 +307,8 @@ struct LogDatabase {
         return try self.database.fetchNumber("SELECT count FROM commits") ?? 0
     }
 
-    /// Throws if the log has fewer than `expected` transactions, or lacks a part of the last transaction. See `CommitCountFile`.
+    /// Throws if the log has fewer than `expected` transactions, or lacks a part of the last transaction. See
+    /// `CommitCountFile`.
     func verify(commits expected: UInt64) throws {
         let count = try self.database.fetchNumber("SELECT count FROM commits") ?? 0
         guard count >= expected else {

@@ -18,11 +18,11 @@ package struct LogOrigin: Codable {
     }
 
     private let log: FileIdentity
-    /// The file that stores this origin. The controller replaces that file whenever it opens or closes the log. So this value
-    /// no longer matches if someone copies a backup over the existing files.
+    /// The file that stores this origin. The controller replaces that file whenever it opens or closes the log. So this
+    /// value no longer matches if someone copies a backup over the existing files.
     private let own: FileIdentity
-    /// How often the log was opened and closed. The log contains this number too. If the log's number is lower, someone has
-    /// overwritten the log with an older copy.
+    /// How often the log was opened and closed. The log contains this number too. If the log's number is lower, someone
+    /// has overwritten the log with an older copy.
     let uses: UInt64
 
     /// Returns the stored origin, or nil if no controller has used the log yet.

@@ -10,8 +10,8 @@ struct SQLiteError: Error, CustomStringConvertible {
 
 /// An open SQLite database. Use it from one thread at a time.
 ///
-/// This calls SQLite's C interface directly. Swift's libraries for SQLite need all of Foundation, with which a controller uses a
-/// quarter more memory after its start.
+/// This calls SQLite's C interface directly. Swift's libraries for SQLite need all of Foundation, with which a
+/// controller uses a quarter more memory after its start.
 final class SQLiteConnection {
     /// The value for a `?` in a statement.
     enum Argument {

@@ -19,18 +19,19 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
         let connection = try SQLiteConnection(path: path)
         // Do not allow other processes to read or write the log. SQLite then also needs no file for shared memory.
         try connection.execute("PRAGMA locking_mode = EXCLUSIVE")
-        // Each commit writes at least two pages, one for the entry and one for the count of commits. So larger pages would wear
-        // out the disk. With smaller ones, large entries would need more system calls.
+        // Each commit writes at least two pages, one for the entry and one for the count of commits. So larger pages
+        // would wear out the disk. With smaller ones, large entries would need more system calls.
         if isNew { try connection.execute("PRAGMA page_size = 1024; PRAGMA journal_mode = WAL") }
         try connection.execute("PRAGMA synchronous = FULL")
         // By default, Debian's SQLite overwrites deleted entries and snapshots with zeros, so each is written twice.
         try connection.execute("PRAGMA secure_delete = FAST")
-        // SQLite first writes changes to a separate file, the WAL. Later it copies them to the database, which is called a checkpoint.
-        // After that, SQLite overwrites the WAL, which takes half as long as appending to it. Make a checkpoint after 3 to 4 MB of changes,
-        // so that this happens soon after a start. Keep up to 64 MB of the WAL for reuse.
+        // SQLite first writes changes to a separate file, the WAL. Later it copies them to the database, which is
+        // called a checkpoint. After that, SQLite overwrites the WAL, which takes half as long as appending to it. Make
+        // a checkpoint after 3 to 4 MB of changes, so that this happens soon after a start. Keep up to 64 MB of the WAL
+        // for reuse.
         //
-        // Writes wait during a checkpoint. The limit depends on the id of the controller, so that the controllers make their
-        // checkpoints at different times, and a majority can usually still write.
+        // Writes wait during a checkpoint. The limit depends on the id of the controller, so that the controllers make
+        // their checkpoints at different times, and a majority can usually still write.
         let checkpointBytes: UInt64 = (4 << 20) - serverID.rawValue % 7 * (208 << 10)
         let pageSize = try connection.fetchNumber("PRAGMA page_size") ?? 4_096
         try connection.execute(
@@ -51,8 +52,8 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
         return commits
     }
 
-    /// Creates the log of one controller of a new cluster; see `DurableState.bootstrap`. Without a configuration, the log is
-    /// empty, for a controller that joins a cluster.
+    /// Creates the log of one controller of a new cluster; see `DurableState.bootstrap`. Without a configuration, the
+    /// log is empty, for a controller that joins a cluster.
     ///
     /// The file has a temporary name until it is complete and on the disk. So a crash never leaves an incomplete log at
     /// `path`.
@@ -105,8 +106,8 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
         }
     }
 
-    /// Records that a controller begins to use this file; see `LogOrigin`. Throws if the file was overwritten with an older copy,
-    /// or was used with another model.
+    /// Records that a controller begins to use this file; see `LogOrigin`. Throws if the file was overwritten with an
+    /// older copy, or was used with another model.
     package func beginUse(model: String) throws(LogStoreError) {
         try self.countUse(model: model)
         self.isInUse.store(true, ordering: .relaxed)
@@ -119,7 +120,8 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
             if let model { try database.require(model: model) }
             uses = try database.countUse(after: expected)
         }
-        // If saving fails, for example on a full disk, the previous origin stays valid. So throw only if there is no previous origin.
+        // If saving fails, for example on a full disk, the previous origin stays valid. So throw only if there is no
+        // previous origin.
         do { try LogOrigin.save(of: self.path, uses: uses) } catch { if expected == 0 { throw error } }
     }
 
@@ -134,7 +136,8 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
     /// Reads the stored state. Throws if it is damaged, for example if a checksum is wrong or an entry is missing.
     package func load() throws(LogStoreError) -> DurableState { try self.load(keeping: .max) }
 
-    /// Does the same as `load()`, but leaves the older commands on the disk if the total size of the entries exceeds `bytes`.
+    /// Does the same as `load()`, but leaves the older commands on the disk if the total size of the entries exceeds
+    /// `bytes`.
     package func load(keeping bytes: Int) throws(LogStoreError) -> DurableState {
         try self.perform { database throws in try database.load(keeping: bytes) }
     }

@@ -41,8 +41,9 @@ package enum PeerStream: UInt8, Sendable, CaseIterable {
 /// A part of a message. Large messages are divided into several frames, so that Raft's messages can be sent between two
 /// of these frames.
 ///
-/// The format is big-endian: 4 bytes for the length of the content, and then the content. The content consists of 1 byte for the
-/// stream, 4 bytes for `remaining`, and the payload. A frame needs no checksum, because TLS detects damage.
+/// The format is big-endian: 4 bytes for the length of the content, and then the content. The content consists of 1
+/// byte for the stream, 4 bytes for `remaining`, and the payload. A frame needs no checksum, because TLS detects
+/// damage.
 struct Frame: Hashable, Sendable {
     /// The largest payload that is accepted, in bytes.
     static let payloadLimit = 64 << 10
@@ -73,7 +74,8 @@ enum FrameError: Error, Hashable, CustomStringConvertible {
 }
 
 extension ByteBuffer {
-    /// Removes and returns the next frame, or returns `nil` if it is incomplete. After an error, the caller must close the connection.
+    /// Removes and returns the next frame, or returns `nil` if it is incomplete. After an error, the caller must close
+    /// the connection.
     mutating func readFrame() throws(FrameError) -> Frame? {
         let start = self.readerIndex
         guard let length = self.getInteger(at: start, as: UInt32.self).map({ Int($0) }) else { return nil }

@@ -30,7 +30,9 @@ final class Link: Sendable {
         /// The last failure that was logged. If the same failure happens again, it is logged at a lower level.
         var loggedFailure = ""
         var isClosed = false
-        /// How many more quick connection attempts this link may make to find out whether the other controller's process has ended. One attempt is not enough, because it can arrive before the kernel has closed the port of that process.
+        /// How many more quick connection attempts this link may make to find out whether the other controller's
+        /// process has ended. One attempt is not enough, because it can arrive before the kernel has closed the port of
+        /// that process.
         var probes = 0
         /// The number of connections that were opened so far.
         var connections: UInt64 = 0
@@ -39,7 +41,8 @@ final class Link: Sendable {
         func needsConnection(after hello: PeerHello, isInitiator: Bool) -> Bool {
             // If the other controller has restarted, the current connection is dead, even if it has not timed out yet.
             if self.channel != nil { return !self.isPreferred || self.peerStarts != hello.starts }
-            // Once this controller has sent its hello on the preferred connection, the other controller may already be using that connection.
+            // Once this controller has sent its hello on the preferred connection, the other controller may already be
+            // using that connection.
             return isInitiator || !self.awaitsHello
         }
     }
@@ -120,8 +123,8 @@ final class Link: Sendable {
         }
     }
 
-    /// Call this before the hello on a connection that this controller has opened. Returns false if the other controller
-    /// has connected in the meantime.
+    /// Call this before the hello on a connection that this controller has opened. Returns false if the other
+    /// controller has connected in the meantime.
     func beginHello() -> Bool {
         self.state.withLock { state in
             guard state.channel == nil else { return false }
@@ -131,8 +134,8 @@ final class Link: Sendable {
         }
     }
 
-    /// Sends all messages on `channel` from now on, and closes the older connection if there is one. Returns false if the
-    /// link is closed or keeps another connection. Call this on the channel's event loop.
+    /// Sends all messages on `channel` from now on, and closes the older connection if there is one. Returns false if
+    /// the link is closed or keeps another connection. Call this on the channel's event loop.
     ///
     /// - Parameters:
     ///   - hello: the other controller's hello on this channel.

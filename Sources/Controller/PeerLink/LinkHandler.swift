@@ -213,8 +213,9 @@ final class LinkHandler: ChannelInboundHandler {
             if !self.isInitiator { self.sendHello(context) }
         }
         guard isUsed else { return self.end(Self.unneeded, context) }
-        // An accepted connection begins with the API server's limits for clients, which allow one small read in each turn of the
-        // event loop. A busy leader would then leave a backlog in the socket, where urgent messages cannot overtake others.
+        // An accepted connection begins with the API server's limits for clients, which allow one small read in each
+        // turn of the event loop. A busy leader would then leave a backlog in the socket, where urgent messages cannot
+        // overtake others.
         let options = context.channel.syncOptions
         try? options?.setOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: Self.readLimit.bytes))
         try? options?.setOption(.maxMessagesPerRead, value: Self.readLimit.count)

@@ -30,15 +30,17 @@ package final class PeerLinks: Sendable {
     /// The protocol name in the HTTP upgrade request.
     package static let protocolName = "holdfast-peer"
 
-    /// The event loop for Raft and the connections between controllers. With one thread for both, no message has to wake a second
-    /// thread. The only other work on this event loop is a limited number of TLS handshakes for these connections. Do not add more work, because it could delay Raft's messages until the followers elect another leader.
+    /// The event loop for Raft and the connections between controllers. With one thread for both, no message has to
+    /// wake a second thread. The only other work on this event loop is a limited number of TLS handshakes for these
+    /// connections. Do not add more work, because it could delay Raft's messages until the followers elect another
+    /// leader.
     package static let sharedEventLoop: any EventLoop = sharedGroup.next()
     private static let sharedGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
 
     /// This controller's id.
     package let local: UInt64
-    /// The event loop of the connections that this controller opens, and of those that it accepts on the port for controllers.
-    /// Raft runs on it too.
+    /// The event loop of the connections that this controller opens, and of those that it accepts on the port for
+    /// controllers. Raft runs on it too.
     package let eventLoop: any EventLoop
     /// The links by id. `nil` after `close`.
     private let openLinks: Locked<[UInt64: Link]?>
@@ -118,7 +120,9 @@ package final class PeerLinks: Sendable {
     /// certificate. Call this on the channel's event loop.
     package func accept(_ channel: any Channel, from peer: UInt64) -> EventLoopFuture<Void> {
         let link = self.openLinks.withLock { links in
-            // This controller may not have received the log entry that adds the other controller, which can be the leader by now. The other controller's address is not needed yet, because that controller connects again if necessary.
+            // This controller may not have received the log entry that adds the other controller, which can be the
+            // leader by now. The other controller's address is not needed yet, because that controller connects again
+            // if necessary.
             if links?[peer] == nil, peer > self.local, !self.members.current.excludes(peer) {
                 links?[peer] = self.makeLink(ClusterController(id: peer, address: ""))
             }
@@ -131,8 +135,8 @@ package final class PeerLinks: Sendable {
     /// Passes the messages of `stream` to `receiver` from now on. If `receiver` is `nil`, the messages are dropped.
     package func receive(_ stream: PeerStream, _ receiver: Receiver?) { self.receivers.set(receiver, for: stream) }
 
-    /// From now on, calls `handler` when a controller refuses a connection just after its previous one was closed. Its process
-    /// has then probably ended. `handler` receives the controller's id, and must not block.
+    /// From now on, calls `handler` when a controller refuses a connection just after its previous one was closed. Its
+    /// process has then probably ended. `handler` receives the controller's id, and must not block.
     package func onStoppedPeer(_ handler: @escaping @Sendable (UInt64) -> Void) {
         self.receivers.stoppedPeer.withLock { $0 = handler }
     }

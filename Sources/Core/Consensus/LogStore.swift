@@ -97,7 +97,8 @@ package struct DurableState: Hashable, Sendable {
     /// The index of the first entry. If there are no entries, this is `snapshot.index + 1`.
     package var firstIndex: LogIndex
     package var entries: [Entry]
-    /// The payload sizes of the first entries. For the commands among these entries, the store has not loaded the payloads into memory. See `Node.readEntry`.
+    /// The payload sizes of the first entries. For the commands among these entries, the store has not loaded the
+    /// payloads into memory. See `Node.readEntry`.
     package var releasedSizes: [Int] = []
 
     package init(term: Term, votedFor: ServerID?, snapshot: Snapshot?, firstIndex: LogIndex, entries: [Entry]) {

@@ -1,7 +1,8 @@
-// The rules that decide when a node starts an election. They affect only how soon a cluster has a leader. No guarantee depends on them.
+// The rules that decide when a node starts an election. They affect only how soon a cluster has a leader. No guarantee
+// depends on them.
 
-/// Measures the time from appending an entry to learning of its commit. On leaders and followers alike, that is about one round
-/// trip plus one write of the disks that form a majority.
+/// Measures the time from appending an entry to learning of its commit. On leaders and followers alike, that is about
+/// one round trip plus one write of the disks that form a majority.
 struct CommitLatency {
     private var pending: (index: LogIndex, since: Milliseconds)?
     private var samples: [Milliseconds] = []
@@ -26,7 +27,8 @@ struct CommitLatency {
 }
 
 struct ElectionState {
-    /// The upper limit for the adapted election time-out. A node waits for one to two times the time-out before it starts an election.
+    /// The upper limit for the adapted election time-out. A node waits for one to two times the time-out before it
+    /// starts an election.
     static let longestTimeout: Milliseconds = 4_000
 
     var latency = CommitLatency()
@@ -36,11 +38,14 @@ struct ElectionState {
     var unsavedVotes: [Milliseconds] = []
     /// When the latest write of the term and vote ended.
     var voteSavedAt: Milliseconds?
-    /// How long the latest write of the term and vote took. For a new leader, how long it waited for the votes after that write. Reset to zero after a commit.
+    /// How long the latest write of the term and vote took. For a new leader, how long it waited for the votes after
+    /// that write. Reset to zero after a commit.
     var voteDuration: Milliseconds = 0
-    /// Set after the leader's process has ended. `next` is the time of the next pre-vote, and `end` is the time at which these early attempts stop.
+    /// Set after the leader's process has ended. `next` is the time of the next pre-vote, and `end` is the time at
+    /// which these early attempts stop.
     var early: (next: Milliseconds, end: Milliseconds)?
-    /// Whether the leader has requested the current election, to transfer its leadership. The other nodes may then vote although they still have a leader.
+    /// Whether the leader has requested the current election, to transfer its leadership. The other nodes may then vote
+    /// although they still have a leader.
     var isRequested = false
     /// Whether this node has given up its current pre-vote in favour of another candidate.
     var hasWithdrawn = false
@@ -50,7 +55,8 @@ extension Node {
     /// The configured election time-out, or a longer one while commits are slow or after failed elections.
     package var electionTimeout: Milliseconds {
         let (configured, state) = (self.options.core.electionTimeout, self.election)
-        // Count failed elections only if pre-votes are on. Otherwise, a partitioned node raises its term at each time-out.
+        // Count failed elections only if pre-votes are on. Otherwise, a partitioned node raises its term at each
+        // time-out.
         let terms = self.options.core.preVote ? self.core.term - state.workingTerm : 0
         let doubled = configured << (min(max(terms, 1), 10) - 1)
         let needed = max(doubled, 3 * state.latency.usual, 2 * state.voteDuration)
@@ -89,7 +95,8 @@ extension Node {
         self.step(.timeout, now: now)
     }
 
-    /// Delays the election timer by the time that writing the vote took, because the messages that waited for this write are sent only now.
+    /// Delays the election timer by the time that writing the vote took, because the messages that waited for this
+    /// write are sent only now.
     mutating func voteSaved(now: Milliseconds) {
         guard !self.election.unsavedVotes.isEmpty else { return }
         self.election.voteSavedAt = now
@@ -110,7 +117,8 @@ extension Node {
     mutating func handleElectionMessage(_ message: Message, from peer: ServerID, now: Milliseconds) -> Bool {
         switch message {
         case .timeoutNow(let request) where self.options.core.preVote:
-            // libraft would skip the pre-vote and raise the term. If this node were disconnected now, its higher term would later force the leader to step down.
+            // libraft would skip the pre-vote and raise the term. If this node were disconnected now, its higher term
+            // would later force the leader to step down.
             guard self.core.role == .follower, self.core.leader == peer, request.term == self.core.term,
                 request.lastIndex == self.core.lastIndex
             else { return true }
@@ -118,7 +126,8 @@ extension Node {
             self.core.handle.expireElectionTimer()
             self.step(.timeout, now: now)
             return true
-        // Ignore the leader's heartbeats during a pre-vote that the leader has requested, because they would end the pre-vote. Accept new entries, which show that the leader has cancelled the transfer.
+        // Ignore the leader's heartbeats during a pre-vote that the leader has requested, because they would end the
+        // pre-vote. Accept new entries, which show that the leader has cancelled the transfer.
         case .appendEntries(let append):
             return self.election.isRequested && append.term == self.core.term && self.core.handle.isInPreVote
                 && append.previousIndex + LogIndex(append.count) <= self.core.lastIndex
@@ -133,7 +142,8 @@ extension Node {
         self.actions.append(.send(.requestVote(request), to: peer))
     }
 
-    /// Sends a vote. If two pre-votes overlap, the candidate with the larger id withdraws, so that they do not split the votes.
+    /// Sends a vote. If two pre-votes overlap, the candidate with the larger id withdraws, so that they do not split
+    /// the votes.
     mutating func send(_ result: RequestVoteResult, to peer: ServerID) {
         if result.preVote, result.voteGranted, peer.rawValue < self.server.id.rawValue, !self.election.isRequested {
             self.election.hasWithdrawn = true

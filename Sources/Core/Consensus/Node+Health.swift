@@ -31,7 +31,8 @@ struct HealthState {
     static let stalledWrite: Milliseconds = 2_000
     /// A write always counts as stalled after this time, even if commits are slow too.
     static let longestWrite: Milliseconds = 15_000
-    /// A disk counts as slow or stalled for this long after the last such write, so that the node's health does not change with each write.
+    /// A disk counts as slow or stalled for this long after the last such write, so that the node's health does not
+    /// change with each write.
     static let recovery: Milliseconds = 3_000
     /// How long a node may be behind or without a leader, in addition to two election time-outs.
     static let longestLag: Milliseconds = 5_000
@@ -94,7 +95,9 @@ extension Node {
         self.transferLeadership(to: nil, now: now)
     }
 
-    /// Whether the node ignores all messages, because its disk has stalled while writing a vote or a snapshot. During the write of a vote, unsent replies would accumulate. During the write of a snapshot, replies would make the leader send the snapshot again.
+    /// Whether the node ignores all messages, because its disk has stalled while writing a vote or a snapshot. During
+    /// the write of a vote, unsent replies would accumulate. During the write of a snapshot, replies would make the
+    /// leader send the snapshot again.
     var ignoresMessages: Bool {
         self.health == .diskStalled && (self.installing != nil || !self.election.unsavedVotes.isEmpty)
     }

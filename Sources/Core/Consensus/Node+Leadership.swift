@@ -1,7 +1,9 @@
 // How a node becomes and stops being the leader.
 
 struct LeadershipTransfer {
-    /// After a failed transfer, a leader waits this long before it starts another transfer for an operator or because of a stalled disk. The leader rejects proposals during each transfer, so holders need the pause to extend their leases.
+    /// After a failed transfer, a leader waits this long before it starts another transfer for an operator or because
+    /// of a stalled disk. The leader rejects proposals during each transfer, so holders need the pause to extend their
+    /// leases.
     static let pause: Milliseconds = 3_000
 
     /// The peer that must become the next leader. If nil, the node chooses a peer that has the whole log.
@@ -54,8 +56,8 @@ extension Node {
         }
     }
 
-    /// Returns why this leader would refuse the event `transferLeadership`, or nil. Callers can repeat the event as often as they
-    /// like, because a refusal does not interrupt proposals.
+    /// Returns why this leader would refuse the event `transferLeadership`, or nil. Callers can repeat the event as
+    /// often as they like, because a refusal does not interrupt proposals.
     package func transferRefusal(to target: ServerID?, now: Milliseconds) -> TransferRefusal? {
         guard self.core.role == .leader else { return nil }
         let peers = self.configuration.servers.filter { $0.id != self.server.id && (target == nil || target == $0.id) }

@@ -1,11 +1,13 @@
-// How a leader adds and removes controllers, one at a time. See chapter 4 of Ongaro, "Consensus: Bridging Theory and Practice", 2014.
+// How a leader adds and removes controllers, one at a time. See chapter 4 of Ongaro, "Consensus: Bridging Theory and
+// Practice", 2014.
 
 /// A change of the cluster's members.
 package struct MemberChange: Hashable, Sendable {
     package enum Kind: Hashable, Sendable {
         /// Adds a controller with the next id. The leader makes it a voter when it has received the log.
         case add(address: String, peerAddress: String)
-        /// Removes a controller. If this controller is reachable and only two voters would remain, `isConfirmed` must be true.
+        /// Removes a controller. If this controller is reachable and only two voters would remain, `isConfirmed` must
+        /// be true.
         case remove(ServerID, isConfirmed: Bool)
     }
 
@@ -107,7 +109,8 @@ extension Node {
 
     /// Makes a new controller a voter, if there is one that has nearly the whole log.
     ///
-    /// A cluster with a single voter waits until two such controllers are ready. With two voters in total, the cluster would stop if either of them failed.
+    /// A cluster with a single voter waits until two such controllers are ready. With two voters in total, the cluster
+    /// would stop if either of them failed.
     mutating func promoteStandby(now: Milliseconds) {
         guard self.leadership != nil, self.configuration.servers.contains(where: { !$0.isVoter }) else { return }
         var new = self.configuration
@@ -115,14 +118,16 @@ extension Node {
             !new.servers[$0].isVoter && self.isUpToDate(new.servers[$0].id, now: now)
         }
         guard ready.count >= (new.voters.count == 1 ? 2 : 1), self.prepareChange(now: now) else { return }
-        // Choose the standby that has sent the latest message, because a standby that has just failed still counts as reachable. If a failed standby became the second voter, the cluster would stop.
+        // Choose the standby that has sent the latest message, because a standby that has just failed still counts as
+        // reachable. If a failed standby became the second voter, the cluster would stop.
         func lastContact(_ index: Int) -> Milliseconds { self.contacts[new.servers[index].id] ?? 0 }
         guard let chosen = ready.max(by: { lastContact($0) < lastContact($1) }) else { return }
         new.servers[chosen].isVoter = true
         _ = self.submit(new, now: now)
     }
 
-    /// Returns whether this leader can append a configuration now. If the leader has no entry of its own term yet, this method appends such an entry.
+    /// Returns whether this leader can append a configuration now. If the leader has no entry of its own term yet, this
+    /// method appends such an entry.
     private mutating func prepareChange(now: Milliseconds) -> Bool {
         guard !self.isDraining, self.leadershipTransfer == nil,
             self.core.configurations.newest.index <= self.appliedIndex
@@ -148,7 +153,8 @@ extension Node {
         return self.log.lastIndex > last
     }
 
-    /// Whether `server` is this leader, or is reachable and has stored nearly the whole log, including the newest configuration.
+    /// Whether `server` is this leader, or is reachable and has stored nearly the whole log, including the newest
+    /// configuration.
     private func isUpToDate(_ server: ServerID, now: Milliseconds) -> Bool {
         let needed = max(self.core.configurations.newest.index, self.core.commitIndex - min(self.core.commitIndex, 64))
         return server == self.server.id

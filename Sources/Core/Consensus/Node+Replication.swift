@@ -28,7 +28,8 @@ extension Node {
         self.step(.receive(message, from: server), now: now)
     }
 
-    /// Detects a peer that keeps rejecting entries which it has acknowledged. A single rejection can be a delayed message.
+    /// Detects a peer that keeps rejecting entries which it has acknowledged. A single rejection can be a delayed
+    /// message.
     private mutating func checkForLostEntries(_ result: AppendEntriesResult, from peer: ServerID, now: Milliseconds) {
         guard result.term == self.core.term, result.rejectedIndex > 0, result.lastIndex < self.matchIndex(of: peer) ?? 0
         else {
@@ -128,7 +129,8 @@ extension Node {
         }
         for outgoing in update.messages { self.send(outgoing.message, to: outgoing.to, now: now) }
         self.updateLeadership(now: now)
-        // A follower gets new entries only with the event `received`. `handle` then begins their write, and applies entries after that.
+        // A follower gets new entries only with the event `received`. `handle` then begins their write, and applies
+        // entries after that.
         if update.entries != nil, self.core.role == .follower { return }
         if update.commitIndex != nil { self.applyCommitted(now: now) }
     }
@@ -218,16 +220,20 @@ extension Node {
 
     // MARK: Announcing commits
 
-    // libraft reports a commit to the followers only with the next entry or heartbeat. In a quiet cluster, the followers' clients would receive each change up to a heartbeat interval late. So the leader sends an extra message, called an announcement.
+    // libraft reports a commit to the followers only with the next entry or heartbeat. In a quiet cluster, the
+    // followers' clients would receive each change up to a heartbeat interval late. So the leader sends an extra
+    // message, called an announcement.
 
-    /// Schedules an announcement in 1 ms, if a peer needs one. In a busy cluster, the next entry reports the commit earlier, and no announcement is sent.
+    /// Schedules an announcement in 1 ms, if a peer needs one. In a busy cluster, the next entry reports the commit
+    /// earlier, and no announcement is sent.
     mutating func scheduleAnnouncement(now: Milliseconds) {
         let (commit, announced) = (self.core.commitIndex, self.announcedCommits)
         let isNeeded = self.sentIndexes.contains { min(commit, $1) > announced[$0] ?? 0 }
         self.announcementTime = isNeeded ? self.announcementTime ?? now + 1 : nil
     }
 
-    /// Sends an `AppendEntries` without entries, to report the commit index. It goes to each peer that was sent an entry, but not yet the information that this entry is committed.
+    /// Sends an `AppendEntries` without entries, to report the commit index. It goes to each peer that was sent an
+    /// entry, but not yet the information that this entry is committed.
     mutating func announceCommit(now: Milliseconds) {
         guard !self.isHalted, now >= self.announcementTime ?? .max else { return }
         let commit = self.core.commitIndex
@@ -246,7 +252,8 @@ extension Node {
 
     // MARK: Sending
 
-    /// Sends a message that `RaftCore` has created. `RaftCore` has no entries and no snapshot data, so the node adds them from its memory. The driver reads any missing data from the disk; see `Message.lacksData`.
+    /// Sends a message that `RaftCore` has created. `RaftCore` has no entries and no snapshot data, so the node adds
+    /// them from its memory. The driver reads any missing data from the disk; see `Message.lacksData`.
     private mutating func send(_ message: Message, to peer: ServerID, now: Milliseconds) {
         switch message {
         case .appendEntries(let append) where append.previousIndex == 0 && self.log.firstIndex > 1:
@@ -255,7 +262,8 @@ extension Node {
             snapshot.index = 1
             self.send(InstallSnapshot(term: append.term, snapshot: snapshot), to: peer, now: now)
         case .appendEntries(var append) where self.snapshotTransfers.isRunning(to: peer, now: now):
-            // Leave out the entries, because the peer rejects them until it has the snapshot. Repeating them with each heartbeat would delay the transfer.
+            // Leave out the entries, because the peer rejects them until it has the snapshot. Repeating them with each
+            // heartbeat would delay the transfer.
             append.fill(with: [])
             self.send(append, to: peer)
         case .appendEntries(let append): self.send(append, to: peer)
@@ -269,7 +277,8 @@ extension Node {
     /// `RaftCore` sets only the position and the number of the entries. This method reads the entries from the log and
     /// sends them, in several messages if they do not fit into one.
     ///
-    /// libraft repeats unacknowledged entries with each heartbeat. This method leaves out the entries that it has sent before. If they were lost, the peer rejects the message, and the next message contains them again.
+    /// libraft repeats unacknowledged entries with each heartbeat. This method leaves out the entries that it has sent
+    /// before. If they were lost, the peer rejects the message, and the next message contains them again.
     private mutating func send(_ append: AppendEntries, to peer: ServerID) {
         var message = append
         let last = append.previousIndex + LogIndex(append.count)

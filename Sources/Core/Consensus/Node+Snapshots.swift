@@ -96,9 +96,11 @@ extension Node {
         return count
     }
 
-    /// Frees the data of the snapshot and the payloads of old applied commands, which only peers that are far behind need. Payloads of up to a quarter of `NodeOptions.trailingBytes` stay in memory.
+    /// Frees the data of the snapshot and the payloads of old applied commands, which only peers that are far behind
+    /// need. Payloads of up to a quarter of `NodeOptions.trailingBytes` stay in memory.
     ///
-    /// Afterwards, the node can return messages whose `lacksData` is true. The driver must read the missing data from its store, after all earlier writes have finished.
+    /// Afterwards, the node can return messages whose `lacksData` is true. The driver must read the missing data from
+    /// its store, after all earlier writes have finished.
     package mutating func releaseMemory() {
         self.log.releaseMemory(upTo: self.appliedIndex, keeping: self.options.trailingBytes / 4)
     }
@@ -115,21 +117,22 @@ extension Node {
     }
 }
 
-/// The snapshots that this node is sending to peers. Each peer receives at most one snapshot at a time. A transfer has no time
-/// limit, because a second copy would only compete with the first one on a slow link.
+/// The snapshots that this node is sending to peers. Each peer receives at most one snapshot at a time. A transfer has
+/// no time limit, because a second copy would only compete with the first one on a slow link.
 ///
 /// A peer rejects heartbeats until it has received the whole snapshot. After each rejection, `RaftCore` asks this node
 /// to send the snapshot again. The node ignores these repeated requests.
 struct SnapshotTransfers {
     /// For each peer, the index of the snapshot that it is receiving. If the peer has not acknowledged the snapshot at
-    /// the time `expiry`, the node can send the snapshot again. The time is `.max` until the driver has sent the last byte.
+    /// the time `expiry`, the node can send the snapshot again. The time is `.max` until the driver has sent the last
+    /// byte.
     private var transfers: [ServerID: (index: LogIndex, expiry: Milliseconds)] = [:]
 
     /// Whether a peer is receiving or installing a snapshot.
     func isRunning(to peer: ServerID, now: Milliseconds) -> Bool { now < self.transfers[peer]?.expiry ?? 0 }
 
-    /// Records that the node begins to send a snapshot. Returns false if the node must not send it, because another transfer
-    /// to this peer is running.
+    /// Records that the node begins to send a snapshot. Returns false if the node must not send it, because another
+    /// transfer to this peer is running.
     mutating func begin(to peer: ServerID, index: LogIndex, now: Milliseconds) -> Bool {
         guard !self.isRunning(to: peer, now: now) else { return false }
         self.transfers[peer] = (index, .max)

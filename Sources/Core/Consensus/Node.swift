@@ -21,8 +21,8 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     package internal(set) var rejectedEvents: UInt64 = 0
     package internal(set) var health = NodeHealth.healthy
 
-    /// Reads a stored entry. The driver must set this if it starts the node with `DurableState.releasedSizes`. The node then
-    /// reads those entries one at a time when it applies them, and returns `replayed` instead of their outputs.
+    /// Reads a stored entry. The driver must set this if it starts the node with `DurableState.releasedSizes`. The node
+    /// then reads those entries one at a time when it applies them, and returns `replayed` instead of their outputs.
     package var readEntry: @Sendable (LogIndex) throws -> Entry? = { _ in nil }
 
     var healthState = HealthState()
@@ -37,7 +37,8 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     var sentIndexes: [ServerID: LogIndex] = [:]
     /// For each peer, the highest commit index that this leader has reported to it in a message.
     var announcedCommits: [ServerID: LogIndex] = [:]
-    /// When this leader must send its commit index to its peers, unless a message with a new entry reports the index earlier.
+    /// When this leader must send its commit index to its peers, unless a message with a new entry reports the index
+    /// earlier.
     var announcementTime: Milliseconds?
     var leadershipTransfer: LeadershipTransfer?
     /// The end of the pause after a failed transfer; see `LeadershipTransfer.pause`.
@@ -61,7 +62,8 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     var hasTakenSnapshot = false
     /// The size of `machine` in the last snapshot.
     var sizeInSnapshot: Int
-    /// The end of the current period of `NodeOptions.quietPeriod`, and the bytes that the node has applied in this period.
+    /// The end of the current period of `NodeOptions.quietPeriod`, and the bytes that the node has applied in this
+    /// period.
     var period: (end: Milliseconds, bytes: Int)
     /// Whether the purpose of the next snapshot is to free memory after a quiet period.
     package internal(set) var freesMemory = false
@@ -137,8 +139,8 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     /// Handles one event and returns the actions that the driver must carry out. `now` must not be earlier than in the
     /// previous call.
     ///
-    /// - Parameter beginWrite: lets the driver write received entries while the node applies earlier ones. If it returns true, the
-    ///   driver has begun this `write` action, and the node does not return the action.
+    /// - Parameter beginWrite: lets the driver write received entries while the node applies earlier ones. If it
+    ///   returns true, the driver has begun this `write` action, and the node does not return the action.
     package mutating func handle(
         _ event: NodeEvent,
         now: Milliseconds,
@@ -213,8 +215,8 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
         self.core.role == .leader ? self.core.matchIndex(of: peer) : nil
     }
 
-    /// The index of the last committed entry that a controller has stored, as far as this node knows. That controller's log can never
-    /// again end before this index, unless its disk is replaced by an older copy.
+    /// The index of the last committed entry that a controller has stored, as far as this node knows. That controller's
+    /// log can never again end before this index, unless its disk is replaced by an older copy.
     package func lastCommitted(storedBy id: ServerID) -> LogIndex {
         min(id == self.server.id ? self.core.persistedIndex : self.matchIndex(of: id) ?? 0, self.core.commitIndex)
     }

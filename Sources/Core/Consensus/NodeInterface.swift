@@ -17,7 +17,8 @@ package enum NodeEvent: Sendable {
     /// Append a command to the log. The driver chooses the tag. The node later returns exactly one action with the same
     /// tag, either `applied` or `proposalFailed`. Only a node that has already halted returns none.
     case propose([UInt8], tag: UInt64)
-    /// Add or remove a controller. The node later returns exactly one `changeEnded` with the same tag, unless it has halted.
+    /// Add or remove a controller. The node later returns exactly one `changeEnded` with the same tag, unless it has
+    /// halted.
     case changeMembers(MemberChange, tag: UInt64)
     /// Transfer leadership to the server `to`, or to the most suitable follower if `to` is nil. The node rejects
     /// proposals until it returns the action `transferEnded`. See also `Node.transferRefusal`.
@@ -47,8 +48,8 @@ package struct WriteTicket: Hashable, Comparable, Sendable {
 /// them in the order in which they were returned.
 ///
 /// One exception is `takeSnapshot`. The driver must copy the state before it passes the next event, even if
-/// earlier actions still wait for the disk. While `Node.health` is `diskStalled`, the driver may also report results and a lost
-/// leadership without waiting for a vote.
+/// earlier actions still wait for the disk. While `Node.health` is `diskStalled`, the driver may also report results
+/// and a lost leadership without waiting for a vote.
 package enum NodeAction<Output: Sendable>: Sendable {
     /// Write the term and the vote to the disk, and wait for the end of this write before you begin the next action. If
     /// the write fails, drop the waiting actions and pass the event `writeFailed`. Otherwise pass `voteSaved`.
@@ -67,8 +68,8 @@ package enum NodeAction<Output: Sendable>: Sendable {
     case proposalFailed(tag: UInt64, ProposalFailure)
     /// A change of the members was applied, or has failed for this reason.
     case changeEnded(tag: UInt64, MemberChangeFailure?)
-    /// A peer no longer has entries that it has acknowledged, so its disk was replaced by an older copy. The node transfers its
-    /// leadership, because only a new leader sends these entries again.
+    /// A peer no longer has entries that it has acknowledged, so its disk was replaced by an older copy. The node
+    /// transfers its leadership, because only a new leader sends these entries again.
     case peerLostEntries(ServerID)
     /// The role, the term, the leader or `isServing` has changed.
     case statusChanged(NodeStatus)
@@ -192,7 +193,9 @@ package struct NodeOptions: Sendable {
     /// The node takes a snapshot when it has applied this number of entries since the last snapshot. If the last
     /// snapshot was large, the node waits until the new entries have at least a quarter of that snapshot's size.
     package var snapshotThreshold: Int
-    /// Whether the node serves clients while it is the only voter. Set this to false on the controller that creates a cluster of several controllers. If that controller lost its disk before its peers had the log, the peers would create another cluster.
+    /// Whether the node serves clients while it is the only voter. Set this to false on the controller that creates a
+    /// cluster of several controllers. If that controller lost its disk before its peers had the log, the peers would
+    /// create another cluster.
     package var servesAlone = true
     /// The node also takes a snapshot when it has applied this many bytes of entries since the last snapshot. If the
     /// last snapshot was larger than this value, the size of that snapshot is the limit instead.

@@ -1,8 +1,8 @@
 internal import DequeModule
 
 /// A copy of the log in the memory of a `Node`. It already contains the changes that are still being written to the
-/// disk. The node reads entries from this copy, so that it does not wait for the disk. `Node.readEntry` is the only exception.
-/// After `releaseMemory`, the driver reads old commands from the disk when it sends them.
+/// disk. The node reads entries from this copy, so that it does not wait for the disk. `Node.readEntry` is the only
+/// exception. After `releaseMemory`, the driver reads old commands from the disk when it sends them.
 package struct NodeLog: Sendable {
     /// The newest snapshot. Its data is empty after `releaseMemory`.
     package private(set) var snapshot: Snapshot?
@@ -11,7 +11,8 @@ package struct NodeLog: Sendable {
     /// The index of the first entry, or `lastIndex + 1` if the log has no entries.
     package private(set) var firstIndex: LogIndex
     private var entries: Deque<Entry>
-    /// The original payload sizes of the first entries, whose memory was released. The commands among these entries now have an empty payload.
+    /// The original payload sizes of the first entries, whose memory was released. The commands among these entries now
+    /// have an empty payload.
     private var releasedSizes = Deque<Int>()
 
     /// The index of the last entry. If no entry follows the snapshot, this is the index of the snapshot.
@@ -62,7 +63,8 @@ package struct NodeLog: Sendable {
         self.entries.append(contentsOf: new)
     }
 
-    /// Frees the data of the snapshot. Also frees the oldest commands up to the index `last`, until at most `bytes` are left.
+    /// Frees the data of the snapshot. Also frees the oldest commands up to the index `last`, until at most `bytes` are
+    /// left.
     mutating func releaseMemory(upTo last: LogIndex, keeping bytes: Int) {
         self.snapshot?.data = []
         while self.payloadBytes > bytes,

@@ -5,7 +5,8 @@ package import HoldfastUtilities
 package enum ClaimDemand: Sendable, Hashable {
     /// The priority of a waiting contender. Contenders whose rank is declared earlier get their turn first.
     package enum Rank: Int, Sendable, CaseIterable {
-        /// The lease was granted or freed while the contender waited. A grant expires unless the contender confirms it soon.
+        /// The lease was granted or freed while the contender waited. A grant expires unless the contender confirms it
+        /// soon.
         case awaitedLease
         /// The contender loses its place among the candidates unless it repeats its candidacy.
         case candidate
@@ -18,17 +19,21 @@ package enum ClaimDemand: Sendable, Hashable {
     case inProgress
 }
 
-/// Limits how many contenders of one client have a claim in progress. The other contenders wait for their turn in this queue, where they cause no load.
+/// Limits how many contenders of one client have a claim in progress. The other contenders wait for their turn in this
+/// queue, where they cause no load.
 ///
-/// Otherwise, a burst of claims would fill the sockets and event loops in front of the client's extensions, and late claims would be
-/// repeated. This type has no side effects. After each event of a `LeaseHolding`, the caller passes its `claimDemand` to `update`.
+/// Otherwise, a burst of claims would fill the sockets and event loops in front of the client's extensions, and late
+/// claims would be repeated. This type has no side effects. After each event of a `LeaseHolding`, the caller passes its
+/// `claimDemand` to `update`.
 package struct ClaimQueue<Contender: Hashable & Sendable>: Sendable {
     private var window: AdaptiveWindow
     /// The contenders that have a turn. The value is true until the contender has sent its claim.
     private var turns: [Contender: Bool] = [:]
     private var waiting: [Contender: (ticket: Int, rank: ClaimDemand.Rank)] = [:]
     private var owners: [Int: Contender] = [:]
-    /// One FIFO queue of tickets for each rank. A ticket is a number that a contender gets when it begins to wait. If the contender stops waiting or changes its rank, its ticket stays in the queue, but is removed from `owners` and later skipped.
+    /// One FIFO queue of tickets for each rank. A ticket is a number that a contender gets when it begins to wait. If
+    /// the contender stops waiting or changes its rank, its ticket stays in the queue, but is removed from `owners` and
+    /// later skipped.
     private var tickets = ClaimDemand.Rank.allCases.map { _ in Deque<Int>() }
     private var lastTicket = 0
 
@@ -40,7 +45,8 @@ package struct ClaimQueue<Contender: Hashable & Sendable>: Sendable {
         self.turns[contender] == true || self.waiting.isEmpty && self.turns.count < self.window.limit
     }
 
-    /// Records what a contender needs now. Returns the contenders whose turn begins. The caller must pass a timer event to each of them.
+    /// Records what a contender needs now. Returns the contenders whose turn begins. The caller must pass a timer event
+    /// to each of them.
     package mutating func update(_ contender: Contender, _ demand: ClaimDemand, now: Uptime) -> [Contender] {
         if let place = self.waiting[contender], demand != .waiting(place.rank) {
             self.waiting[contender] = nil

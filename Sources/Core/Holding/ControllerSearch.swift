@@ -4,7 +4,10 @@ package import HoldfastUtilities
 ///
 /// This type has no side effects. The client library carries out the actions that it returns.
 ///
-/// A search begins when a caller needs a connection and there is none in use. The search tries the addresses in order, and waits briefly for each address before it also tries the next. A handshake is never cancelled because another connection was chosen. The resulting connection is kept for the next search, so a client with a slow link does not start again from the beginning after each failure.
+/// A search begins when a caller needs a connection and there is none in use. The search tries the addresses in order,
+/// and waits briefly for each address before it also tries the next. A handshake is never cancelled because another
+/// connection was chosen. The resulting connection is kept for the next search, so a client with a slow link does not
+/// start again from the beginning after each failure.
 package struct ControllerSearch: Sendable {
     /// An attempt to connect and log in. It also identifies the resulting connection.
     package struct Dial: Sendable, Hashable {
@@ -21,7 +24,8 @@ package struct ControllerSearch: Sendable {
         case connected(Dial, isShared: Bool)
         /// `isPermanent` is true if another attempt would fail too, for example because the token is wrong.
         case failed(Dial, isPermanent: Bool)
-        /// The answer to `Action.lookUp`. `hasNewAddress` is true if the name now has an IP address that the dial does not use.
+        /// The answer to `Action.lookUp`. `hasNewAddress` is true if the name now has an IP address that the dial does
+        /// not use.
         case lookedUp(Dial, hasNewAddress: Bool)
         /// The connection cannot be used any more.
         case broken(Dial)
@@ -52,7 +56,8 @@ package struct ControllerSearch: Sendable {
     private struct Handshake {
         let dial: Dial
         let start: Uptime
-        /// Whether the current search may give up before this handshake has ended, because the address has already failed.
+        /// Whether the current search may give up before this handshake has ended, because the address has already
+        /// failed.
         var isOptional: Bool
         /// Whether the name server has returned other IP addresses since the start.
         var isOutdated = false
@@ -60,7 +65,8 @@ package struct ControllerSearch: Sendable {
         var nextLookUp: Uptime?
     }
 
-    /// How long a search tries an address before it also tries the next. This is also the pause after a failure, and between two look-ups for a dial.
+    /// How long a search tries an address before it also tries the next. This is also the pause after a failure, and
+    /// between two look-ups for a dial.
     private static let delay = Duration.milliseconds(500)
     /// The largest number of handshakes in progress at one address.
     package static let mostHandshakes = 6
@@ -72,7 +78,8 @@ package struct ControllerSearch: Sendable {
     private var handshakes: [Handshake] = []
     /// The open connections that are not in use, at most one for each address. The oldest one is first.
     private var spares: [(dial: Dial, hasFailed: Bool)] = []
-    /// During a search, the addresses that have failed and when they may be tried again. Nil if no search is in progress.
+    /// During a search, the addresses that have failed and when they may be tried again. Nil if no search is in
+    /// progress.
     private var retryTimes: [String: Uptime?]?
     private var preferred: Dial?
     /// Whether the search has returned to a connection that had failed, because no handshake had finished yet.
@@ -143,7 +150,8 @@ package struct ControllerSearch: Sendable {
             return (dial == self.current ? self.leave(dial) : []) + [.drop(dial)]
         case .leave(let dial):
             guard dial == self.current else { return [] }
-            // Drop all connections, because a spare connection to a shared address can lead to the same failed controller. A new handshake succeeds only with a controller that answers.
+            // Drop all connections, because a spare connection to a shared address can lead to the same failed
+            // controller. A new handshake succeeds only with a controller that answers.
             if self.isShared == true, self.replacements.take(now: now) {
                 return self.leave(dial) + [.drop(dial)] + self.dropConnections { _ in true }
             }
@@ -184,7 +192,8 @@ package struct ControllerSearch: Sendable {
         return [.stopUsing(previous, hasFailed: false)] + self.keep(previous, hasFailed: false) + self.use(dial)
     }
 
-    /// Adds a spare connection. If there already is a spare connection to the same address, keeps only one of them. It prefers a connection that has not failed, and otherwise the newer connection.
+    /// Adds a spare connection. If there already is a spare connection to the same address, keeps only one of them. It
+    /// prefers a connection that has not failed, and otherwise the newer connection.
     private mutating func keep(_ dial: Dial, hasFailed: Bool) -> [Action] {
         var actions: [Action] = []
         if let index = self.spares.firstIndex(where: { $0.dial.address == dial.address }) {

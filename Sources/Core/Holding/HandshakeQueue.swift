@@ -2,7 +2,8 @@ import DequeModule
 
 /// Limits how many handshakes the clients of one thread have in progress at one address. This type has no side effects.
 ///
-/// Hundreds of simultaneous handshakes would delay the thread's extensions. On a busy host, they would all time out and begin again.
+/// Hundreds of simultaneous handshakes would delay the thread's extensions. On a busy host, they would all time out and
+/// begin again.
 package struct HandshakeQueue<Waiter: Sendable>: Sendable {
     package enum Outcome: Sendable {
         /// The controller has answered, even if it has rejected the log-in.
@@ -31,13 +32,15 @@ package struct HandshakeQueue<Waiter: Sendable>: Sendable {
 
     /// Ends a handshake, and returns the waiters that may begin now.
     ///
-    /// If the address seems dead, all waiters fail, because each would otherwise wait for the time-outs of those before it.
+    /// If the address seems dead, all waiters fail, because each would otherwise wait for the time-outs of those before
+    /// it.
     package mutating func end(_ number: Int, _ outcome: Outcome) -> (next: [Waiter], failed: [Waiter]) {
         guard self.turns.remove(number) != nil else { return ([], []) }
         switch outcome {
         case .answered:
             self.failuresInARow = 0
-            // Stop counting much older handshakes, because they use no processor time while they hang. For example, a load balancer may have passed them to a frozen controller.
+            // Stop counting much older handshakes, because they use no processor time while they hang. For example, a
+            // load balancer may have passed them to a frozen controller.
             self.turns = self.turns.filter { $0 > number - Self.limit }
         case .unreachable:
             self.failuresInARow += 1

@@ -9,12 +9,14 @@ package struct LatencyEstimate: Sendable {
 
     package init() {}
 
-    /// Returns the shorter of the last two latencies, so that one stall does not count as a slow cluster. Returns zero if these measurements are outdated.
+    /// Returns the shorter of the last two latencies, so that one stall does not count as a slow cluster. Returns zero
+    /// if these measurements are outdated.
     package func usual(now: Uptime) -> Duration {
         now - self.lastAnswer < .seconds(30) ? min(self.latest.0, self.latest.1) : .zero
     }
 
-    /// Records the time from an attempt to its answer. Ignores failures, because they can be time-outs. Also ignores attempts that overlapped with the last recorded attempt.
+    /// Records the time from an attempt to its answer. Ignores failures, because they can be time-outs. Also ignores
+    /// attempts that overlapped with the last recorded attempt.
     package mutating func record(_ answer: LeaseHolding.Answer, sent: Uptime, now: Uptime) {
         if case .failed = answer { return }
         self.lastResult = now

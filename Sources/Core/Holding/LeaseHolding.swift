@@ -4,16 +4,22 @@ package import HoldfastUtilities
 ///
 /// This type has no side effects. The client library and the simulator carry out the actions that it returns.
 ///
-/// Each attempt is a new operation. If its answer is overdue, the next attempt goes to another controller, unless the current controller is only busy. A late answer is still accepted. So neither a frozen controller nor a slow cluster causes the loss of the lease.
+/// Each attempt is a new operation. If its answer is overdue, the next attempt goes to another controller, unless the
+/// current controller is only busy. A late answer is still accepted. So neither a frozen controller nor a slow cluster
+/// causes the loss of the lease.
 ///
-/// While another client holds the lease, this client repeats a short candidacy. If two answers report the same tenure, this client becomes a standby. It then sends a long candidacy for that tenure, and few other requests until the tenure ends.
+/// While another client holds the lease, this client repeats a short candidacy. If two answers report the same tenure,
+/// this client becomes a standby. It then sends a long candidacy for that tenure, and few other requests until the
+/// tenure ends.
 package struct LeaseHolding: Sendable {
     package enum Request: Sendable, Hashable {
         case claim(Duration, asCandidate: Bool)
-        /// A candidacy for `HoldingTerms.standbyDuration`. If the tenure with this token has ended, the answer is `notHeld`.
+        /// A candidacy for `HoldingTerms.standbyDuration`. If the tenure with this token has ended, the answer is
+        /// `notHeld`.
         case standby(token: UInt64)
         case extend(token: UInt64)
-        /// Ensures that the claim of the attempt with this number is not applied later. Success has the answer `notHeld`.
+        /// Ensures that the claim of the attempt with this number is not applied later. Success has the answer
+        /// `notHeld`.
         case resolve(attempt: Int)
         /// Ends the tenure or the candidacy.
         case revoke
@@ -28,8 +34,8 @@ package struct LeaseHolding: Sendable {
         /// Whether the client must stop using the controller of the previous attempt.
         package let needsAnotherController: Bool
         package let timeout: Duration
-        /// Whether the request can wait for a moment, to be sent together with those for other leases. This is true for a
-        /// standby, and for an extension after which there is time for at least two more attempts.
+        /// Whether the request can wait for a moment, to be sent together with those for other leases. This is true for
+        /// a standby, and for an extension after which there is time for at least two more attempts.
         package let mayWait: Bool
         package let sent: Uptime
         package let number: Int
@@ -98,18 +104,22 @@ package struct LeaseHolding: Sendable {
 
     /// The time between two attempts to claim or revoke the lease, and between two equal waits.
     private static let interval = Duration.seconds(1)
-    /// The time between the claims of a standby while the lease is pinned. The standby must poll, because no wait reports that the holder's time has passed, or that an unpin has made a hand-over possible.
+    /// The time between the claims of a standby while the lease is pinned. The standby must poll, because no wait
+    /// reports that the holder's time has passed, or that an unpin has made a hand-over possible.
     private static let pinnedInterval = Duration.seconds(5)
-    /// How long a program holds a lease before the client begins to wait for a forced revoke. Short tenures then need no wait.
+    /// How long a program holds a lease before the client begins to wait for a forced revoke. Short tenures then need
+    /// no wait.
     private static let watchDelay = Duration.milliseconds(100)
     /// How long a client that does not wait for other holders tries to reach the cluster.
     private static let answerTimeout = Duration.seconds(5)
 
-    /// The client's `LatencyEstimate.usual`. An attempt is repeated only after twice this time, unless the lease would leave too little time for that.
+    /// The client's `LatencyEstimate.usual`. An attempt is repeated only after twice this time, unless the lease would
+    /// leave too little time for that.
     package var latency = Duration.zero
     /// `LatencyEstimate.lastResult` of the client.
     package var lastResult = Uptime.zero
-    /// The result of `ClaimQueue.mayClaim` for the next event. If it is false, claims must wait. Other requests are not affected.
+    /// The result of `ClaimQueue.mayClaim` for the next event. If it is false, claims must wait. Other requests are not
+    /// affected.
     package var mayClaim = true
 
     private let terms: HoldingTerms
@@ -122,11 +132,13 @@ package struct LeaseHolding: Sendable {
     private var attempts = 0
     /// Whether the latest attempt has failed or has no answer yet.
     private var lacksAnswer = false
-    /// Describes the latest attempt. `isRefused` is true if the controller has rejected it because it is busy. `isRetry` is true if the attempt before it failed or had no answer, and was not rejected in this way.
+    /// Describes the latest attempt. `isRefused` is true if the controller has rejected it because it is busy.
+    /// `isRetry` is true if the attempt before it failed or had no answer, and was not rejected in this way.
     private var lastAttempt = (sent: Uptime.zero, isRefused: false, isRetry: false)
     /// Whether a claim is due, but `mayClaim` was false.
     private var waitsForTurn = false
-    /// Until this time, an unanswered or failed claim is repeated without a new turn, so that the client finds a working controller.
+    /// Until this time, an unanswered or failed claim is repeated without a new turn, so that the client finds a
+    /// working controller.
     private var turnEnd = Uptime.zero
     /// Whether a wait has reported a change since the latest answer.
     private var isWoken = false
@@ -146,7 +158,8 @@ package struct LeaseHolding: Sendable {
     private var unresolvedClaim: Int?
     /// Whether an answer has reported a grant, and no revoke has been answered since.
     private var hasUnrevokedGrant = false
-    /// Revokes with an attempt number up to this one may have been applied before a direct claim. So their success does not prove that the lease is free.
+    /// Revokes with an attempt number up to this one may have been applied before a direct claim. So their success does
+    /// not prove that the lease is free.
     private var lastEarlyRevoke = 0
     private var heldSince = Uptime.zero
     private var safeUntil = Uptime.zero
@@ -160,7 +173,8 @@ package struct LeaseHolding: Sendable {
     /// Creates the state before the first claim.
     ///
     /// - Parameters:
-    ///   - waiting: how long to wait for the lease. Nil means no limit. With zero, the client does not become a candidate.
+    ///   - waiting: how long to wait for the lease. Nil means no limit. With zero, the client does not become a
+    ///     candidate.
     ///   - seed: determines the random part of the pauses after failures.
     package init(terms: HoldingTerms, waiting: Duration?, seed: UInt64, now: Uptime) {
         self.terms = terms
@@ -172,7 +186,8 @@ package struct LeaseHolding: Sendable {
         self.nextAttempt = now
     }
 
-    /// When the caller must pass the next `Event.timer`. Nil after the end, and while the contender waits only for its turn.
+    /// When the caller must pass the next `Event.timer`. Nil after the end, and while the contender waits only for its
+    /// turn.
     package var deadline: Uptime? {
         guard self.phase != .ended else { return nil }
         return [self.waitsForTurn ? nil : self.nextAttempt, self.timeLimit, self.nextWait?.due].compactMap { $0 }.min()
@@ -208,7 +223,8 @@ package struct LeaseHolding: Sendable {
             } else if self.isStandby, !self.lacksAnswer, let sent = self.lastWait?.sent,
                 now < sent + Self.answerTimeout * 2
             {
-                // The wait has failed long before its time limit. Send a claim soon, because its answer shows the cause and whether the tenure has ended.
+                // The wait has failed long before its time limit. Send a claim soon, because its answer shows the cause
+                // and whether the tenure has ended.
                 self.nextAttempt = min(self.nextAttempt, now + Self.interval)
             }
         }
@@ -235,13 +251,16 @@ package struct LeaseHolding: Sendable {
         return self.mayClaim
     }
 
-    /// Whether the latest attempt suggests that its controller has failed. The client must not leave a controller that is only busy, because moving all its leases and waits would add to the load.
+    /// Whether the latest attempt suggests that its controller has failed. The client must not leave a controller that
+    /// is only busy, because moving all its leases and waits would add to the load.
     private func suspectsController(now: Uptime) -> Bool {
         guard self.lacksAnswer else { return false }
-        // Count only results that arrived in the second half of the time since the attempt was sent. The controller may have frozen after an earlier result.
+        // Count only results that arrived in the second half of the time since the attempt was sent. The controller may
+        // have frozen after an earlier result.
         let deliversResults = now - self.lastResult < (now - self.lastAttempt.sent) / 2
         let isHolder = self.phase != .claiming
-        // A holder leaves a controller after repeated rejections, because it has little time and the other controllers may not be overloaded.
+        // A holder leaves a controller after repeated rejections, because it has little time and the other controllers
+        // may not be overloaded.
         if self.lastAttempt.isRefused { return isHolder && self.backoff.failures > 1 && !deliversResults }
         return !deliversResults || isHolder && self.lastAttempt.isRetry
     }
@@ -256,7 +275,8 @@ package struct LeaseHolding: Sendable {
             self.unresolvedClaim = self.attempts + 1
             self.effectiveClaims += 1
         case .claiming:
-            // If the cluster is too slow for short claims, request more time. Do not become a standby then, because a standby gets only a short grant.
+            // If the cluster is too slow for short claims, request more time. Do not become a standby then, because a
+            // standby gets only a short grant.
             let isTooSlow = self.expiredGrants >= 3
             if let tenure = self.otherTenure, tenure.answers >= 2, self.isCandidate, !isTooSlow {
                 (request, mayWait) = (.standby(token: tenure.token), true)
@@ -264,7 +284,8 @@ package struct LeaseHolding: Sendable {
                 break
             }
             let duration = isTooSlow ? self.terms.longestClaim : self.terms.claimDuration
-            // Only a candidacy has a priority, so even a client that does not wait can send one. That client withdraws the candidacy if the lease is held.
+            // Only a candidacy has a priority, so even a client that does not wait can send one. That client withdraws
+            // the candidacy if the lease is held.
             request = .claim(duration, asCandidate: self.waiting != .zero || !self.terms.claimsDirectly)
             self.effectiveClaims += 1
             if duration >= self.terms.longestClaim { self.mayHaveLongGrant = true }
@@ -451,7 +472,8 @@ package struct LeaseHolding: Sendable {
 
     // MARK: Ending
 
-    /// Returns how long a client tries to reach the cluster. `waiting` is how long the client would wait for another holder.
+    /// Returns how long a client tries to reach the cluster. `waiting` is how long the client would wait for another
+    /// holder.
     static func timeForAnswer(waiting: Duration) -> Duration {
         waiting <= .zero ? Self.answerTimeout : max(waiting, Self.interval)
     }
@@ -459,7 +481,8 @@ package struct LeaseHolding: Sendable {
     /// When the client stops waiting for the lease, or stops trying to revoke it.
     private var timeLimit: Uptime? {
         switch self.phase {
-        // A client that shares its instance must not revoke a late grant, so it waits longer for the answer to its claim.
+        // A client that shares its instance must not revoke a late grant, so it waits longer for the answer to its
+        // claim.
         case .claiming where self.terms.sharesInstance && self.unresolvedClaim == self.attempts:
             self.waiting.map { self.start + $0 + Self.answerTimeout }
         case .claiming where self.isHeldByOther: self.waiting.map { self.start + $0 }
@@ -480,7 +503,8 @@ package struct LeaseHolding: Sendable {
         } else {
             (self.nextAttempt, self.lacksAnswer) = (now, false)
         }
-        // Unless the client has requested a long grant, it tries only briefly to revoke. Even without a revoke, its candidacy blocks the lease only for a few seconds.
+        // Unless the client has requested a long grant, it tries only briefly to revoke. Even without a revoke, its
+        // candidacy blocks the lease only for a few seconds.
         self.phase = .releasing(
             until: now + (self.hasRequestedLongGrant ? self.terms.longestRelease : .seconds(2))
         )

@@ -1,12 +1,15 @@
 import DequeModule
 package import HoldfastUtilities
 
-/// Decides when a client claims, confirms and revokes the leases in one session. A `LeaseHolding` extends the session itself.
+/// Decides when a client claims, confirms and revokes the leases in one session. A `LeaseHolding` extends the session
+/// itself.
 ///
-/// This type has no side effects. The client library and the simulator carry out the actions and the attempts that it returns.
+/// This type has no side effects. The client library and the simulator carry out the actions and the attempts that it
+/// returns.
 ///
-/// All tenures in a session have the same instance, so a late claim or revoke could affect a later tenure. Therefore each lease has at
-/// most one operation in flight, and an operation with an unknown outcome is resolved before the next one is sent.
+/// All tenures in a session have the same instance, so a late claim or revoke could affect a later tenure. Therefore
+/// each lease has at most one operation in flight, and an operation with an unknown outcome is resolved before the next
+/// one is sent.
 package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
     package typealias Answer = LeaseHolding.Answer
 
@@ -83,7 +86,8 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         case lose(Key)
         /// Report to the program that it has not got the lease in time.
         case giveUp(Key)
-        /// The session no longer holds the lease and cannot get it any more. This action comes some time after `release`, `giveUp` or `lose`.
+        /// The session no longer holds the lease and cannot get it any more. This action comes some time after
+        /// `release`, `giveUp` or `lose`.
         case freed(Key)
     }
 
@@ -114,7 +118,8 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         var hasSentCandidacy = false
     }
 
-    /// The leases that wait to send one kind of request. Each kind has its own queue, so that refused claims delay nothing else.
+    /// The leases that wait to send one kind of request. Each kind has its own queue, so that refused claims delay
+    /// nothing else.
     private struct Queue {
         var waiting = Deque<(key: Key, request: Request, number: Int)>()
         var inFlight = 0
@@ -129,7 +134,8 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         case endPause(Key)
     }
 
-    /// The largest number of unanswered requests of one kind. It is also the largest number of leases that one call can have.
+    /// The largest number of unanswered requests of one kind. It is also the largest number of leases that one call can
+    /// have.
     package static var mostInFlight: Int { 1_000 }
     /// The shortest time between two claims of a lease that is not available yet.
     private static var interval: Duration { .seconds(1) }
@@ -141,7 +147,8 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
     private var queues = Array(repeating: Queue(), count: 4)
     private var timers = TimerHeap<Timer>()
     private var lastNumber = 0
-    /// The time-out of an attempt. It is short at first, so that the client soon leaves a frozen controller. It grows while the whole cluster is slow.
+    /// The time-out of an attempt. It is short at first, so that the client soon leaves a frozen controller. It grows
+    /// while the whole cluster is slow.
     private var timeout = Duration.seconds(2)
     private var actions: [Action] = []
 
@@ -279,7 +286,8 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         self.queueNextRequest(key)
     }
 
-    /// Makes the leases safe for as long as the session. If its version has changed, the cluster must first confirm each lease.
+    /// Makes the leases safe for as long as the session. If its version has changed, the cluster must first confirm
+    /// each lease.
     private mutating func extendLeases(with session: Extension) {
         self.session = session
         var unconfirmed: [(key: Key, token: UInt64)] = []
@@ -313,7 +321,8 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         case (.confirm(let token), .granted):
             // The session has the lease now, so it also had the lease at the extension before the attempt.
             self.hold(key, token: token, attempt.session)
-        // Confirm the lease again only after the next extension of the session. That check is needed, because a forced revoke can follow.
+        // Confirm the lease again only after the next extension of the session. That check is needed, because a forced
+        // revoke can follow.
         case (.confirm, .revoking): return self.actions.append(.reportRevoking(key))
         case (.confirm, _):
             self.entries[key] = nil
@@ -339,7 +348,8 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
             self.entries[key]?.activity = .waiting(number: attempt.number, since: now)
             self.actions.append(.wait(key, number: attempt.number))
         case .revoking:
-            // An operator or a candidate has requested the lease before the program got it. So revoke the lease at once.
+            // An operator or a candidate has requested the lease before the program got it. So revoke the lease at
+            // once.
             self.entries[key]?.revoke = .revoke(token: nil)
             self.queueNextRequest(key)
         default: self.pause(key, until: attempt.sent + Self.interval)

@@ -11,7 +11,8 @@ package struct GlobalTime: Hashable, Comparable, Sendable {
 
     package static let zero = GlobalTime(milliseconds: 0)
     /// The time at which simulations and clusters with fault injection begin: 50 days, or more than 2³² milliseconds.
-    /// A replica that has applied no entries still has the time 0. It is then days behind, as it would be in an old cluster.
+    /// A replica that has applied no entries still has the time 0. It is then days behind, as it would be in an old
+    /// cluster.
     package static let startOfTests = GlobalTime(milliseconds: 50 * 86_400_000)
     package static let distantFuture = GlobalTime(milliseconds: .max)
 

@@ -45,8 +45,8 @@ package struct Holder: Hashable, Sendable {
         }
     }
 
-    /// Returns the user to which the name of a holder or of a pin's entity belongs. This is `alice` for `alice`, `user-alice`
-    /// and `alice/backup`.
+    /// Returns the user to which the name of a holder or of a pin's entity belongs. This is `alice` for `alice`,
+    /// `user-alice` and `alice/backup`.
     package static func owner(of name: String.UTF8View) -> String {
         String(decoding: Self.ownerBytes(of: name), as: UTF8.self)
     }

@@ -50,8 +50,9 @@ extension LeaseKey {
         (namespace.map(self.namespace.hasSameBytes) ?? true) && (model.map(self.model.hasSameBytes) ?? true)
     }
 
-    /// Whether this lease belongs to the controllers themselves. Claims and extensions of such a lease are critical, so they
-    /// are the last ones to be rejected during an overload. Its extensions never get more than the requested duration.
+    /// Whether this lease belongs to the controllers themselves. Claims and extensions of such a lease are critical, so
+    /// they are the last ones to be rejected during an overload. Its extensions never get more than the requested
+    /// duration.
     package var isSingularController: Bool { self.namespace.hasSameBytes(as: LeaseNamespace.singularController) }
 
     /// Whether this lease is a session; see `LeaseNamespace.session`.
@@ -64,8 +65,8 @@ extension LeaseKey {
     /// The bucket of a lease is the same on every controller and never changes. So the extensions of the same leases
     /// are rejected each time, and all other leases keep their holders.
     ///
-    /// All sessions are in bucket 0, so that their extensions are the last ones to be rejected. Many leases can depend on one
-    /// session.
+    /// All sessions are in bucket 0, so that their extensions are the last ones to be rejected. Many leases can depend
+    /// on one session.
     package var sheddingBucket: UInt8 { self.isSession ? 0 : UInt8(truncatingIfNeeded: self.stableHash >> 57) }
 
     /// A hash that is the same in every process and on every machine.

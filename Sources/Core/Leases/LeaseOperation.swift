@@ -30,8 +30,8 @@ package struct FencingToken: Hashable, Comparable, Sendable {
     package static func < (left: FencingToken, right: FencingToken) -> Bool { left.rawValue < right.rawValue }
 }
 
-/// A change of the replicated state. Durations are in milliseconds. A claim or a candidacy with the duration 0 lasts as long as the
-/// session to which the holder's instance belongs; see `LeaseNamespace.session`.
+/// A change of the replicated state. Durations are in milliseconds. A claim or a candidacy with the duration 0 lasts as
+/// long as the session to which the holder's instance belongs; see `LeaseNamespace.session`.
 ///
 /// The enum is `indirect`, because commands are copied many times before they are written to the log. Copying one
 /// reference is cheaper than retaining up to four strings.
@@ -42,9 +42,13 @@ package indirect enum LeaseCommand: Hashable, Sendable {
     case claim(LeaseKey, holder: Holder, milliseconds: UInt64)
     /// Claims a lease like `claim`. If the lease is held, the holder of the command becomes a *candidate* for it.
     ///
-    /// When the lease becomes free, the candidate with the highest priority gets it. If several candidates have that priority, the one that has waited longest gets it. This candidate's lease ends when its candidacy would have ended. To remain a candidate for longer, repeat the command. To withdraw, send a `revoke` as the holder.
+    /// When the lease becomes free, the candidate with the highest priority gets it. If several candidates have that
+    /// priority, the one that has waited longest gets it. This candidate's lease ends when its candidacy would have
+    /// ended. To remain a candidate for longer, repeat the command. To withdraw, send a `revoke` as the holder.
     ///
-    /// If the operation has the token of the current tenure, the candidate is a *standby*. Its candidacy is shortened to `LeaseLimits.standbyGrantMilliseconds` when that tenure ends. So a standby can have a long candidacy, and still blocks the lease only briefly if it was killed.
+    /// If the operation has the token of the current tenure, the candidate is a *standby*. Its candidacy is shortened
+    /// to `LeaseLimits.standbyGrantMilliseconds` when that tenure ends. So a standby can have a long candidacy, and
+    /// still blocks the lease only briefly if it was killed.
     ///
     /// - Parameters:
     ///   - priority: from 0 to 100.
@@ -73,9 +77,11 @@ package indirect enum LeaseCommand: Hashable, Sendable {
     /// If the client has sent the operation several times with different values of `notAfter`, pass the latest value.
     /// Otherwise, a copy with a later `notAfter` could still be applied.
     case resolve(LeaseKey, OperationID, notAfter: GlobalTime)
-    /// Sets or removes an account. `version` is the `AccountTable.version` on which the change is based. If another command has changed the table first, this command has no effect, and its result is `notHeld`.
+    /// Sets or removes an account. `version` is the `AccountTable.version` on which the change is based. If another
+    /// command has changed the table first, this command has no effect, and its result is `notHeld`.
     case changeAccount(String, to: StoredAccount?, version: UInt64)
-    /// Sets an account as `changeAccount` does, and keeps the token with `oldHash` valid for this much more global time.
+    /// Sets an account as `changeAccount` does, and keeps the token with `oldHash` valid for this much more global
+    /// time.
     case rotateToken(String, to: StoredAccount, oldHash: String, milliseconds: UInt64, version: UInt64)
     /// Adds or removes a model, with the same condition as `changeAccount`.
     case changeModel(String, to: StoredModel?, version: UInt64)
@@ -130,7 +136,8 @@ package struct LeaseOperation: Hashable, Sendable {
         }
     }
 
-    /// Whether the operation requests a lease with a time limit of its own, and not one that lasts as long as a session.
+    /// Whether the operation requests a lease with a time limit of its own, and not one that lasts as long as a
+    /// session.
     package var needsRenewal: Bool { (self.command.milliseconds ?? 0) > 0 }
 
     /// The holder that the command names, if any.
@@ -161,7 +168,8 @@ package struct LeaseBatch: Hashable, Sendable {
     /// The global time at which the leader proposed the batch. The lease state ignores this value if its own global
     /// time is later.
     package var clock: GlobalTime
-    /// When the leader proposed the batch according to its wall clock, in milliseconds since 1970. The history shows this date to users. The date of a cluster's first entry also sets a lower limit for the fencing tokens.
+    /// When the leader proposed the batch according to its wall clock, in milliseconds since 1970. The history shows
+    /// this date to users. The date of a cluster's first entry also sets a lower limit for the fencing tokens.
     package var date: UInt64
     /// The duration to grant for extensions, in percent of the requested duration. During an overload, it can be more
     /// than 100, so that holders extend their leases less often.
@@ -174,7 +182,8 @@ package struct LeaseBatch: Hashable, Sendable {
 
     /// The version of the entry's format, which also selects the rules with which every replica applies it.
     ///
-    /// Version 9 adds `LeaseCommand.rotateToken`. From version 9 on, a pin protects a lease that was granted to a candidate only after the candidate has claimed or extended the lease.
+    /// Version 9 adds `LeaseCommand.rotateToken`. From version 9 on, a pin protects a lease that was granted to a
+    /// candidate only after the candidate has claimed or extended the lease.
     package var version: UInt8
 
     package init(

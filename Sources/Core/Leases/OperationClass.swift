@@ -4,8 +4,8 @@ package enum OperationClass: Int, Hashable, Comparable, CaseIterable, Sendable {
     /// All operations on the controllers' own leases. For other leases, only revokes, pins and unpins. Also changes of
     /// accounts.
     case critical
-    /// Extensions, claims by the current holder, and `resolve` commands. They are more important than claims, because each lease that is lost leads to
-    /// new claims.
+    /// Extensions, claims by the current holder, and `resolve` commands. They are more important than claims, because
+    /// each lease that is lost leads to new claims.
     case extend
     case claim
     /// Linearizable reads. They are not written to the log, so each batch can include all of them.

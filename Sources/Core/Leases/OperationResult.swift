@@ -5,7 +5,8 @@ package struct Grant: Hashable, Sendable {
     package var token: FencingToken
     /// The rest of the granted time, in milliseconds of global time.
     package var remainingMilliseconds: UInt64
-    /// The version of the session, if this lease is a session or belongs to one, and 0 otherwise. The version increases each time that the holder loses a lease in the session without revoking it.
+    /// The version of the session, if this lease is a session or belongs to one, and 0 otherwise. The version increases
+    /// each time that the holder loses a lease in the session without revoking it.
     ///
     /// If an extension of the session returns the same version as the claim of a lease in it, the holder still has this
     /// lease.
@@ -30,8 +31,8 @@ package enum OperationResult: Hashable, Sendable {
     /// The extension or revoke had no effect, because the lease is free. A revoke that names a holder also gets this
     /// result if another holder has the lease.
     case notHeld
-    /// The claim had no effect, because the session to which the holder's instance belongs has ended or does not exist. Or
-    /// the holder already has the lease, but with a time limit of its own.
+    /// The claim had no effect, because the session to which the holder's instance belongs has ended or does not exist.
+    /// Or the holder already has the lease, but with a time limit of its own.
     case noSession
     case revoked
     /// An operator has revoked the lease, so it cannot be extended any more. It ends when the remaining time has
@@ -133,7 +134,8 @@ package enum LeaseEvent: Hashable, Sendable {
 }
 
 extension [LeaseEvent] {
-    /// Whether the end of a tenure is directly followed by a grant of the same lease, as it is if there was a candidate.
+    /// Whether the end of a tenure is directly followed by a grant of the same lease, as it is if there was a
+    /// candidate.
     package var containsHandover: Bool {
         zip(self, self.dropFirst()).contains { if case .claimed(let key, _, _) = $1 { key == $0.key } else { false } }
     }

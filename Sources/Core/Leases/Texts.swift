@@ -102,7 +102,8 @@ extension Hasher {
 }
 
 extension Hashable {
-    /// The hash for a `HashIndex`. It is different in every process, so clients cannot choose values with the same hash.
+    /// The hash for a `HashIndex`. It is different in every process, so clients cannot choose values with the same
+    /// hash.
     var indexHash: UInt64 { UInt64(truncatingIfNeeded: self.hashValue) }
 }
 

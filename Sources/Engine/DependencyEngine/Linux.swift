@@ -48,7 +48,8 @@ let coreCount = usableCores(online: sysconf(Int32(_SC_NPROCESSORS_ONLN))) { path
     return String(decoding: bytes.prefix(count), as: UTF8.self)
 }
 
-/// Limits the number of cores by the affinity of the process, and by the quotas of its control group and that group's parents.
+/// Limits the number of cores by the affinity of the process, and by the quotas of its control group and that group's
+/// parents.
 ///
 /// - Parameter read: returns the text of a file, or an empty text if the file is missing.
 func usableCores(online: Int, read: (String) -> String) -> Int {
@@ -116,7 +117,8 @@ private func runThread(_ argument: ThreadArgument) -> UnsafeMutableRawPointer? {
 /// Installs signal handlers that name the worker when the process crashes.
 func reportCrashes() { holdfast_attribute_crashes(nil) }
 
-/// Gives the current thread a separate stack for the crash handlers while `body` runs, so that they also work after a stack overflow.
+/// Gives the current thread a separate stack for the crash handlers while `body` runs, so that they also work after a
+/// stack overflow.
 func withSignalStack(_ body: () -> Void) {
     holdfast_add_signal_stack()
     defer { holdfast_remove_signal_stack() }

@@ -60,7 +60,8 @@ public final class ManualClock: CallingClock, Sendable {
     /// The number of tasks that currently sleep on this clock. The timers of an engine are not counted.
     public var sleepers: Int { self.state.withLock { $0.sleepers.count } }
 
-    /// Waits until at least `count` tasks sleep on this clock. Throws `EngineError.timedOut` after `limit`, which is real time.
+    /// Waits until at least `count` tasks sleep on this clock. Throws `EngineError.timedOut` after `limit`, which is
+    /// real time.
     ///
     /// Call this before `advance(by:)` if the tested code sleeps *for* a duration. Otherwise, the clock could move
     /// before the code begins to sleep, and the code would sleep too long.

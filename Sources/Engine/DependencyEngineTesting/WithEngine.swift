@@ -4,13 +4,13 @@ public import Logging
 
 /// Runs an engine while `body` runs. Then shuts the engine down, and waits until it has ended.
 ///
-/// Throws the errors of `Engine.install`, `body` and `Engine.run`. If a worker fails unexpectedly, ends the engine at once, and throws
-/// `EngineError.fatal` with the name of that worker.
+/// Throws the errors of `Engine.install`, `body` and `Engine.run`. If a worker fails unexpectedly, ends the engine at
+/// once, and throws `EngineError.fatal` with the name of that worker.
 ///
 /// - Parameters:
 ///   - graph: The manifolds of the engine.
-///   - clock: A clock that only the test moves. By default, the engine uses real time. If the shutdown takes more than a second, the clock
-///     begins to follow real time, so that the workers get their usual time to stop.
+///   - clock: A clock that only the test moves. By default, the engine uses real time. If the shutdown takes more than
+///     a second, the clock begins to follow real time, so that the workers get their usual time to stop.
 ///   - failing: The names or prefixes of the workers that may fail. `"*"` stands for all.
 ///   - waitLimit: The real time after which a wait for the engine throws `EngineError.timedOut` with an explanation.
 ///   - configuration: The configuration of the engine. The default has a fixed seed, so that the random part of each
@@ -41,7 +41,8 @@ public func withEngine<Result>(
                 await engine.fatalErrors.isEmpty
             else { continue }
             unexpected.withLock { $0 = .fatal(manifold: event.manifold, UnexpectedFailure(problem: problem)) }
-            // Print the problem too, because `body` may wait for something other than the engine, and would then never receive the error.
+            // Print the problem too, because `body` may wait for something other than the engine, and would then never
+            // receive the error.
             print("ending the engine, because \(event.manifold) has failed unexpectedly: \(problem)")
             run.cancel()
             _ = await end(run, clock, realTime: .zero)
@@ -81,7 +82,8 @@ private struct UnexpectedFailure: Error, CustomStringConvertible {
     }
 }
 
-/// Waits until the engine has ended. The clock follows real time for `realTime`, and then moves quickly past all deadlines.
+/// Waits until the engine has ended. The clock follows real time for `realTime`, and then moves quickly past all
+/// deadlines.
 private func end(_ run: Task<Void, any Error>, _ clock: ManualClock?, realTime: Duration) async -> Result<
     Void, any Error
 > {

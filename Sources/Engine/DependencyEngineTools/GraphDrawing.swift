@@ -256,7 +256,8 @@ extension GraphDrawing {
         return svg.finished()
     }
 
-    /// Whether a manifold waits for the provider at the other end of this line. Such lines lead back to the root causes.
+    /// Whether a manifold waits for the provider at the other end of this line. Such lines lead back to the root
+    /// causes.
     private func isBlocking(_ line: Line) -> Bool {
         line.kind == .required && self.report.manifolds[line.user].state == .waiting
             && self.report.manifolds[line.provider].state != .ready

@@ -14,7 +14,8 @@ extension EngineReport {
         return report
     }
 
-    /// Returns a copy in which one entry replaces all manifolds under a prefix. The prefix `open` and the prefixes that contain it are not folded.
+    /// Returns a copy in which one entry replaces all manifolds under a prefix. The prefix `open` and the prefixes that
+    /// contain it are not folded.
     ///
     /// The entry shows the first of these manifolds that is failing, or else the first that is not ready.
     public func foldingPrefixes(except open: String? = nil) -> EngineReport {
@@ -47,7 +48,8 @@ extension EngineReport {
         self.keeping { !names.contains($0.name) || $0.state != .ready || $0.lastError != nil || $0.abandoned > 0 }
     }
 
-    /// Returns a copy with one manifold or prefix, everything that it needs, and everything that needs it. Deferred inputs are followed for only one step.
+    /// Returns a copy with one manifold or prefix, everything that it needs, and everything that needs it. Deferred
+    /// inputs are followed for only one step.
     ///
     /// - Throws: `EngineError.unknownManifold` if the report has no such manifold.
     public func focusing(on name: String) throws(EngineError) -> EngineReport {

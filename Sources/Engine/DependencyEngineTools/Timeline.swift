@@ -120,8 +120,8 @@ public struct Timeline: Sendable, Hashable, Codable {
     struct Blame: Sendable, Hashable, Codable {
         /// The name of the manifold.
         var name: String
-        /// The duration from the call of the start function until the manifold was ready, or until now if it is not ready
-        /// yet.
+        /// The duration from the call of the start function until the manifold was ready, or until now if it is not
+        /// ready yet.
         var startTook: Double
 
         enum CodingKeys: String, CodingKey {

@@ -52,8 +52,8 @@ struct TimelineBuilder {
     ///
     /// Some workers become ready later than the others. Such a worker belongs to the first start if it was ready at
     /// most a minute after the others, or took at most twice as long as they did. Workers that are ready even later
-    /// usually wait for something outside the program, such as the end of another process. Manifolds that were installed
-    /// later do not belong to the first start.
+    /// usually wait for something outside the program, such as the end of another process. Manifolds that were
+    /// installed later do not belong to the first start.
     private var firstStartEnd: Duration? {
         let history = self.machine.history
         guard let settled = history.firstSettledAt, let run = history.runAt else { return nil }

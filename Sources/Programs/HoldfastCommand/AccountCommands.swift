@@ -80,7 +80,8 @@ struct NewTokenOptions: ParsableArguments {
                 new.token = saved?.token ?? ""
                 answer = try await send(new.token, as: own)
             } catch let error as LeaseClientError where error.code == .unauthorized && self.isName(of: own.account) {
-                // If this command has replaced its own token, the new token may have ended its connection. Repeat the call with the new token to check that it works.
+                // If this command has replaced its own token, the new token may have ended its connection. Repeat the
+                // call with the new token to check that it works.
                 guard !error.message.hasPrefix("permission denied"),
                     let repeated = try? await send(new.token, as: new)
                 else { throw error }
@@ -118,7 +119,8 @@ struct NewTokenOptions: ParsableArguments {
         var new = configuration
         new.account = String(name.prefix { $0 != ":" })
         if let saved, isRotation || saved.token == new.token {
-            // Keep the saved addresses if needed. The client that uses the file may reach the cluster in another way than this command, for example through a load balancer.
+            // Keep the saved addresses if needed. The client that uses the file may reach the cluster in another way
+            // than this command, for example through a load balancer.
             let bothTrustCluster = saved.trustsOnlyCluster && new.trustsOnlyCluster
             if isRotation || !bothTrustCluster { new.caCertificate = saved.caCertificate }
             if isRotation {
@@ -159,7 +161,9 @@ struct NewTokenOptions: ParsableArguments {
         )
     }
 
-    /// Returns the default model in an existing file, unless that model no longer exists. Throws if the declaration has another default model, because the clients that use this file would then claim their leases in another model than before.
+    /// Returns the default model in an existing file, unless that model no longer exists. Throws if the declaration has
+    /// another default model, because the clients that use this file would then claim their leases in another model
+    /// than before.
     private func keptModel(of saved: ClientConfiguration?, declaration: NewAccount, as own: ClientConfiguration)
         async throws -> String?
     {

@@ -189,7 +189,8 @@ struct RotateAuthority: ClusterCommand {
         let shown = try await callAll("Show")
         let states: [ControllerCertificates] = try shown.map { try $0.decoded() }
         let next = Set(states.map { $0.nextAuthority })
-        // Continue only with an authority that this client has added in an earlier run. An attacker with a stolen token could have added another authority.
+        // Continue only with an authority that this client has added in an earlier run. An attacker with a stolen token
+        // could have added another authority.
         let isPrepared = next.count == 1 && next != [nil] && states[0].trusted == trusted
         guard self.finish else {
             return isPrepared ? shown : try await callAll("TrustAuthority", first.certificates("NewAuthority"))

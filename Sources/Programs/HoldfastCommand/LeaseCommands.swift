@@ -60,8 +60,8 @@ struct LeaseOptions: ParsableArguments {
         let status: Int32
         switch result.outcome {
         case .applied:
-            // A claim that is repeated with the same operation id gets its original grant, even if the lease has ended since then.
-            // Tell the user that this grant has no time left.
+            // A claim that is repeated with the same operation id gets its original grant, even if the lease has ended
+            // since then. Tell the user that this grant has no time left.
             let time = result.token != nil && result.expiresIn == .zero ? ", no time left" : remaining
             let note =
                 result.reason == "value-unchanged"
@@ -143,7 +143,8 @@ struct SlotsOption: ParsableArguments {
     @Option(help: "How many holders the lease can have at once, from 1 to 64. Use the same number in all commands.")
     var slots = 1
 
-    /// Returns the slot that `holder` holds. If there is none, returns the first slot, so that the operation reports that the holder does not have it.
+    /// Returns the slot that `holder` holds. If there is none, returns the first slot, so that the operation reports
+    /// that the holder does not have it.
     func lease(_ lease: Lease, holder: String?, instance: String?, _ client: LeaseClient) async throws -> Lease {
         guard self.slots != 1 else { return lease }
         guard let holder else { throw LeaseClientError(.notValid, "--slots requires --holder") }
@@ -327,7 +328,8 @@ struct Revoke: ClusterCommand {
         return try self.options.print(result, done: "revoked")
     }
 
-    /// Revokes the lease if its holder has the given name, whatever its instance is. Only an operator may do this. Other accounts must name the instance.
+    /// Revokes the lease if its holder has the given name, whatever its instance is. Only an operator may do this.
+    /// Other accounts must name the instance.
     private func revokeByName(_ client: LeaseClient) async throws -> LeaseResult? {
         guard self.holder != nil, self.instance == nil else { return nil }
         let requests = try self.options.lease.slots(self.slots.slots).map {

@@ -19,8 +19,8 @@ struct Watch: ClusterCommand {
             """
     )
 
-    /// The cursor of all lines of the current state except the last one. A watch that continues there reports a gap, and
-    /// prints the whole state again.
+    /// The cursor of all lines of the current state except the last one. A watch that continues there reports a gap,
+    /// and prints the whole state again.
     private static let incompleteState = WatchQuery.beginning
 
     @Argument(help: "The name of one lease. (default: all leases)")
@@ -54,7 +54,8 @@ struct Watch: ClusterCommand {
                 prefix: self.name ?? self.prefix,
                 after: self.after
             )
-            // The tokens in the printed state. They are needed because the first changes from the cluster can be older than that state.
+            // The tokens in the printed state. They are needed because the first changes from the cluster can be older
+            // than that state.
             var printed: [Lease: UInt64] = [:]
             if query.after == nil { (query.after, printed) = try await self.printState(self.state(client)) }
             while true {

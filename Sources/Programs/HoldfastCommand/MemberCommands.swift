@@ -110,7 +110,8 @@ struct TransferCommand: ClusterCommand {
         // Check who leads even after a failed call, because the target can still win its election later.
         while id == nil ? leader.id == original : leader.id != id {
             guard .now < deadline else { return (leader.id, false) }
-            // If the wrong controller has won an election, pause, so that holders can extend their leases before the next election.
+            // If the wrong controller has won an election, pause, so that holders can extend their leases before the
+            // next election.
             if exchange(&term, with: leader.term) != leader.term { try await Task.sleep(for: .seconds(3)) }
             do {
                 let connection = try await client.controller(leader.address)
@@ -199,7 +200,8 @@ struct CanStop: ClusterCommand {
 }
 
 extension LeaseClient {
-    /// Waits until a controller reports that it is the leader. Gives up at `deadline`, but not before ten seconds have passed.
+    /// Waits until a controller reports that it is the leader. Gives up at `deadline`, but not before ten seconds have
+    /// passed.
     @discardableResult
     func waitForLeader(until deadline: ContinuousClock.Instant = .now) async throws -> ControllerStatus {
         let deadline = max(deadline, .now + .seconds(10))
@@ -216,7 +218,8 @@ extension LeaseClient {
         }
     }
 
-    /// Returns the id of the controller with this id, address or host name. Waits for a leader, which has the current ids.
+    /// Returns the id of the controller with this id, address or host name. Waits for a leader, which has the current
+    /// ids.
     fileprivate func controllerID(_ name: String) async throws -> UInt64 {
         try await self.waitForLeader()
         let statuses = await self.controllerStatuses()
@@ -227,7 +230,8 @@ extension LeaseClient {
 
     fileprivate static let memberChangeTimeout = Duration.seconds(20)
 
-    /// Calls a method of the `Members` facade. Repeats the call for up to `memberChangeTimeout` while it certainly had no effect.
+    /// Calls a method of the `Members` facade. Repeats the call for up to `memberChangeTimeout` while it certainly had
+    /// no effect.
     @discardableResult
     fileprivate func callLeader<Parameters, Response>(
         _ method: APIMethod<Parameters, Response>,

@@ -3,7 +3,8 @@ import HoldfastAPIMessages
 import HoldfastCommandLineSupport
 import HoldfastJSON
 
-/// A command that starts or stops workers. In `holdfast`, these commands are in the group `engine`. In `holdfast-agent`, they have everyday names.
+/// A command that starts or stops workers. In `holdfast`, these commands are in the group `engine`. In
+/// `holdfast-agent`, they have everyday names.
 protocol ChangeCommand: AsyncParsableCommand {
     associatedtype Address: EngineAddress
 

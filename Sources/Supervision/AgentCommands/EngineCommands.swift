@@ -41,10 +41,12 @@ package protocol EngineAddress: ParsableArguments, Sendable {
     /// The options that select the same agent in the journal.
     associatedtype Unit: JournalUnit
 
-    /// Whether the commands that change a worker wait for the outcome. Commands for a controller cannot wait, because they may stop its API server.
+    /// Whether the commands that change a worker wait for the outcome. Commands for a controller cannot wait, because
+    /// they may stop its API server.
     static var waitsForOutcomes: Bool { get }
 
-    /// Calls a method of the engine. Returns the JSON text of the result, and the agent's address if the output should begin with it.
+    /// Calls a method of the engine. Returns the JSON text of the result, and the agent's address if the output should
+    /// begin with it.
     func call(_ method: String, _ parameters: [String: String]) async throws -> (result: [UInt8], address: String?)
 }
 

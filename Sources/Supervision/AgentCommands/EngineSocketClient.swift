@@ -7,8 +7,8 @@ import NIOPosix
 
 /// Calls a method of an agent's engine through the Unix socket at `path`, and returns the JSON text of the result.
 ///
-/// Throws an error with a message for the user if the call fails or takes more than ten seconds. A stop of the whole stack has no time limit.
-/// With an `owner`, it also throws if the agent runs as another user.
+/// Throws an error with a message for the user if the call fails or takes more than ten seconds. A stop of the whole
+/// stack has no time limit. With an `owner`, it also throws if the agent runs as another user.
 package func callEngine(at path: String, owner: UInt32? = nil, _ method: String, _ parameters: [String: String])
     async throws -> [UInt8]
 {

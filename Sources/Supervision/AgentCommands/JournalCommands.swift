@@ -28,7 +28,8 @@ extension JournalUnit {
     package func recentLines(_ parameters: [String: String]) async throws -> RecentLines? { nil }
 }
 
-/// The command `logs`, which shows an agent's entries in the journal. Without a journal, it shows the recent lines that the agent has stored.
+/// The command `logs`, which shows an agent's entries in the journal. Without a journal, it shows the recent lines that
+/// the agent has stored.
 package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
     /// The name and the help.
     package static var configuration: CommandConfiguration {
@@ -53,7 +54,8 @@ package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
     @concurrent package func run() async throws {
         let recent = try await self.recentLines(after: 0)
         if let recent, recent.lines != nil { return try await self.print(recent) }
-        // Unfinished lines are not in the journal, so read them from the agent. Ignore errors, because the agent can end while this command follows the journal.
+        // Unfinished lines are not in the journal, so read them from the agent. Ignore errors, because the agent can
+        // end while this command follows the journal.
         async let _: Void? = self.journal.follow ? try? self.print(recent) : nil
         try await self.journal.printEntries(
             of: self.worker,
@@ -159,7 +161,8 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
                 matches.append([agentField: Unit.program, "WORKER": worker, unitField: unit].compactMapValues(\.self))
             }
         }
-        // The journal matches only whole values. If no worker has this name, it may be a prefix, so filter the entries here.
+        // The journal matches only whole values. If no worker has this name, it may be a prefix, so filter the entries
+        // here.
         if try await JournalQuery(matching: matches).last(1).isEmpty {
             for index in matches.indices { matches[index]["WORKER"] = nil }
         }
@@ -241,7 +244,8 @@ extension JournalEntry {
     fileprivate var message: String { self["MESSAGE"] ?? "" }
     fileprivate var isFromSystemd: Bool { self["_PID"] == "1" || self["_SYSTEMD_USER_UNIT"] == "init.scope" }
     fileprivate var processField: String { self["SYSLOG_PID"] == nil ? "_PID" : "SYSLOG_PID" }
-    /// The unit that the entry is about. Other programs can log under the agent's name, but they cannot fake the name of a system unit.
+    /// The unit that the entry is about. Other programs can log under the agent's name, but they cannot fake the name
+    /// of a system unit.
     fileprivate var unit: String {
         let prefix = self.isFromSystemd ? "" : "_SYSTEMD_"
         return self["\(prefix)USER_UNIT"] ?? self["\(prefix)UNIT"] ?? "unknown"

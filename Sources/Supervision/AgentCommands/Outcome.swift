@@ -53,7 +53,8 @@ struct WorkerProgress: Decodable {
         self.byName = Dictionary(report.manifolds.map { ($0.name, $0) }) { first, _ in first }
     }
 
-    /// Returns the workers that ran at the time of the `earlier` report and have stopped since. Considers only `names` and their dependents.
+    /// Returns the workers that ran at the time of the `earlier` report and have stopped since. Considers only `names`
+    /// and their dependents.
     func stopped(with names: [String], since earlier: WorkerProgress) -> [Worker] {
         var (affected, previousCount) = (Set(names), 0)
         while affected.count > previousCount {
@@ -83,7 +84,8 @@ struct WorkerProgress: Decodable {
         guard self.state == "running" else { return outcome(false, "does not run, because the agent is stopping") }
         switch worker.state {
         case "ready" where worker.label == "done": return outcome(true, "is done")
-        // A program must stay ready for a second. Without a probe, it is ready for a moment even if it fails at each start.
+        // A program must stay ready for a second. Without a probe, it is ready for a moment even if it fails at each
+        // start.
         case "ready":
             return worker.details?["pid"] != nil && worker.readyForMilliseconds ?? 0 < 1_000
                 ? nil : outcome(true, "is ready")

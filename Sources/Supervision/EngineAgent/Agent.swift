@@ -4,10 +4,12 @@ public import DependencyEngine
 import HoldfastCommandLineSupport
 public import Logging
 
-/// A program that runs a graph of workers as a service, with the commands `run`, `check`, `unit`, `catalog`, `logs` and `engine`.
+/// A program that runs a graph of workers as a service, with the commands `run`, `check`, `unit`, `catalog`, `logs` and
+/// `engine`.
 ///
-/// Mark the type with `@main`. The agent bootstraps swift-log and swift-metrics, so do not do that yourself. To use other backends,
-/// implement `logHandler(label:standard:)` or `metricsFactory(standard:)`. `docs/agents/agents.md` is the guide.
+/// Mark the type with `@main`. The agent bootstraps swift-log and swift-metrics, so do not do that yourself. To use
+/// other backends, implement `logHandler(label:standard:)` or `metricsFactory(standard:)`. `docs/agents/agents.md` is
+/// the guide.
 public protocol Agent: SendableMetatype {
     /// The type of the settings.
     associatedtype Settings: AgentSettings = NoSettings
@@ -16,7 +18,8 @@ public protocol Agent: SendableMetatype {
     static var name: String { get }
     /// The text for `--version` and the log.
     static var version: String { get }
-    /// The workers that must be ready before the agent is ready and healthy. Nil means all workers that are neither under a prefix nor quarantinable.
+    /// The workers that must be ready before the agent is ready and healthy. Nil means all workers that are neither
+    /// under a prefix nor quarantinable.
     static var essentialWorkers: [String]? { get }
     /// The plugins that are part of this program.
     static var plugins: [LinkedPlugin] { get }
@@ -29,7 +32,8 @@ public protocol Agent: SendableMetatype {
 
     /// Returns the handler for a new logger. `standard` writes to the journal or to standard error.
     ///
-    /// Called on any thread. The agent applies `log-level`, hides secrets, and puts all metadata into each event before the handler receives it.
+    /// Called on any thread. The agent applies `log-level`, hides secrets, and puts all metadata into each event before
+    /// the handler receives it.
     static func logHandler(label: String, standard: any LogHandler) -> any LogHandler
 
     /// Returns the factory for the metrics of the engine and of your code. `standard` serves them under `/metrics`.
@@ -76,6 +80,7 @@ public struct LinkedPlugin: Sendable {
     let name: String
     let type: any EnginePlugin.Type
 
-    /// Gives a plugin the name that reports show as the origin of its workers. Its settings are under the key `plugins.NAME`.
+    /// Gives a plugin the name that reports show as the origin of its workers. Its settings are under the key
+    /// `plugins.NAME`.
     public init(_ name: String, _ type: any EnginePlugin.Type) { (self.name, self.type) = (name, type) }
 }

@@ -40,7 +40,8 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
         }
         let start = selection.isEmpty ? "" : "run 'start \(selection.joined(separator: " "))' in that stack, or "
         let remedy = folder == nil ? nil : "\(start)stop that agent first"
-        // Do not start by mistake while a service runs the same workers. The service's directory exists only while the service runs.
+        // Do not start by mistake while a service runs the same workers. The service's directory exists only while the
+        // service runs.
         if self.socket == nil, let other = folder == nil ? sockets.service : await sockets.runningAgent(stack: folder),
             access("\(other).lock", W_OK) == 0
         {
@@ -74,7 +75,8 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
         )
     }
 
-    /// Returns the socket of the nearest stack, or else of the service. Prints to standard error which of them was chosen.
+    /// Returns the socket of the nearest stack, or else of the service. Prints to standard error which of them was
+    /// chosen.
     ///
     /// The owner is set if the agent must belong to another user.
     private static func findAgent() async throws -> (path: String, owner: uid_t?)? {
@@ -132,7 +134,8 @@ struct LogsOption<Program: Agent>: JournalUnit {
 }
 
 extension Agent {
-    /// A directory that systemd names in an environment variable. Nil if this process has inherited the variable from another service.
+    /// A directory that systemd names in an environment variable. Nil if this process has inherited the variable from
+    /// another service.
     static func serviceDirectory(_ variable: String) -> String? {
         ProcessInfo.processInfo.environment[variable]?.split(separator: ":").map(String.init).first {
             $0.contains("/\(Self.name)")
@@ -149,7 +152,8 @@ extension Agent {
         return (0...parts.count).reversed().map { "/" + parts.prefix($0).joined(separator: "/") }
     }
 
-    /// The nearest folder that declares programs, searching upwards from the current folder. Nil if there is none, or if it is the folder of the service.
+    /// The nearest folder that declares programs, searching upwards from the current folder. Nil if there is none, or
+    /// if it is the folder of the service.
     static var nearestStack: String? {
         let folder = Self.enclosingFolders.first {
             (try? PluginDirectory(path: $0).list(suffixes: ProgramFiles.suffixes))?.isEmpty == false

@@ -132,11 +132,13 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
 // MARK: Options
 
 extension Agent {
-    /// The visibility of advanced options. People who run a stack rarely need them, so only `--help-hidden` shows them there.
+    /// The visibility of advanced options. People who run a stack rarely need them, so only `--help-hidden` shows them
+    /// there.
     static var advancedVisibility: ArgumentVisibility { Self.runsStack ? .hidden : .default }
 }
 
-/// Returns an absolute path that keeps the links through which the user has entered the current folder, such as `current`.
+/// Returns an absolute path that keeps the links through which the user has entered the current folder, such as
+/// `current`.
 private func absolutePath(_ path: String) -> String {
     guard !path.hasPrefix("/") else { return path }
     let real = FileManager.default.currentDirectoryPath

@@ -5,13 +5,15 @@ import HoldfastUtilities
 package struct AgentHealth: Sendable {
     /// Whether the start is complete: the essential workers are ready, on standby, or down because of a park.
     package let isReady: Bool
-    /// Whether the essential workers are ready or on standby. If a stack has no essential programs, this applies to all programs that should run.
+    /// Whether the essential workers are ready or on standby. If a stack has no essential programs, this applies to all
+    /// programs that should run.
     let isHealthy: Bool
     /// The beginning of the status. A program can replace it with its own.
     package var summary: String
     /// The first worker that is down for a reason of its own, with that reason.
     var cause: String?
-    /// Whether these values can change although the engine does nothing, for example because `cause` contains a countdown.
+    /// Whether these values can change although the engine does nothing, for example because `cause` contains a
+    /// countdown.
     var changesWithTime = false
 
     package var text: String { [self.summary, self.cause].compactMap(\.self).joined(separator: "; ") }
@@ -47,7 +49,8 @@ extension Engine {
         let own = essential?.flatMap { self.names(matching: $0) } ?? self.essentialByDefault(installed)
         let programs = plugins?.essentialWorkers.filter { !unrequested.contains($0) } ?? []
         let counted = programs.isEmpty && runsStack ? installed.map(\.name) : programs
-        // Find the programs that have been ready for less than a second. Without a probe, a program is ready for a moment even if it fails at each start.
+        // Find the programs that have been ready for less than a second. Without a probe, a program is ready for a
+        // moment even if it fails at each start.
         let justStarted = Set(
             installed.filter { ($0.generation == 1 || $0.attempt > 1) && $0.readyForMilliseconds ?? .max < 1_000 }.map(
                 \.name
@@ -90,7 +93,8 @@ extension Engine {
         return health
     }
 
-    /// The workers that are essential if the agent names none. Workers under a prefix count only if there are no others, because one failing tenant should not make the agent unhealthy.
+    /// The workers that are essential if the agent names none. Workers under a prefix count only if there are no
+    /// others, because one failing tenant should not make the agent unhealthy.
     private func essentialByDefault(_ installed: [ManifoldReport]) -> [String] {
         let workers = installed.filter { !self.isQuarantinable($0.name) }
         let outer = workers.filter { $0.prefix == nil }

@@ -65,7 +65,8 @@ package struct AgentProcess: Sendable {
         if self.logger.handler is ServiceLogHandler { programConsole.withLock { $0 = sink } }
     }
 
-    /// Sets how the process reacts to signals until the engine runs. `init` calls this, but a program can do so earlier.
+    /// Sets how the process reacts to signals until the engine runs. `init` calls this, but a program can do so
+    /// earlier.
     package static func prepareSignals() {
         // There is nothing to reload or to shut down yet.
         signal(SIGHUP, SIG_IGN)
@@ -77,7 +78,8 @@ package struct AgentProcess: Sendable {
         if ServiceNotifier().watchdogTimeout != nil { holdfast_handle_crashes() }
     }
 
-    /// Turns off the log of libdispatch. It uses `syslog`, which blocks while the journal does not read. See findings/dispatch-thread-priority.sh.
+    /// Turns off the log of libdispatch. It uses `syslog`, which blocks while the journal does not read. See
+    /// findings/dispatch-thread-priority.sh.
     package static func silenceDispatch() { setenv("LIBDISPATCH_LOG", "NO", 0) }
 
     /// Reads the settings for the start, and sets the log level.
@@ -94,7 +96,8 @@ package struct AgentProcess: Sendable {
         return settings
     }
 
-    /// Calls `prepare`, which reads the settings and installs the workers. Then runs the engine, and ends the process after it.
+    /// Calls `prepare`, which reads the settings and installs the workers. Then runs the engine, and ends the process
+    /// after it.
     ///
     /// The exit status is 0 after a clean shutdown, that of an `ExitStatusError` such as `ConfigurationError`, or 1.
     package func run(_ prepare: () async throws -> any Supervised) async -> Never {
@@ -162,7 +165,8 @@ package struct AgentProcess: Sendable {
         ServiceNotifier().notify(.status(KnownSecrets.hide(in: "failed: \(problems.asOneLine)")))
     }
 
-    /// Raises the limit of open files as far as allowed. The usual limit of 1,024 is too low, because each client needs one.
+    /// Raises the limit of open files as far as allowed. The usual limit of 1,024 is too low, because each client needs
+    /// one.
     private static func raiseDescriptorLimit() {
         let resource = Int32(RLIMIT_NOFILE.rawValue)
         var limit = rlimit()

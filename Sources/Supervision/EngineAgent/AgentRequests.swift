@@ -15,7 +15,8 @@ struct AgentRequests: Sendable {
     private let reporter: SystemdReporter
     private let sink: LogSink
     private let reloads = SerialQueue()
-    /// Creates one report at a time. A worker answers only one request for its details at a time, so a concurrent report would lack the worker's process id.
+    /// Creates one report at a time. A worker answers only one request for its details at a time, so a concurrent
+    /// report would lack the worker's process id.
     private let reports = SerialQueue()
     private let latestReport = Locked<(requestedAt: Uptime, json: [UInt8])?>(nil)
     /// The callers that wait for the end of the engine, and its result once it is known.
@@ -52,7 +53,8 @@ struct AgentRequests: Sendable {
             }
         case .logs:
             let worker = parameters["name"]?.string
-            // Reject an unknown name by calling `why`. Skip this with a journal, which can also have the lines of workers that no longer exist.
+            // Reject an unknown name by calling `why`. Skip this with a journal, which can also have the lines of
+            // workers that no longer exist.
             if worker != nil, !self.sink.usesJournal {
                 _ = try await agent.control.call(EngineMethod.why.rawValue, parameters: parameters.serialized)
             }
@@ -65,7 +67,8 @@ struct AgentRequests: Sendable {
         }
     }
 
-    /// Returns the engine's report as JSON. All requests that arrive while a report is being created share the next report.
+    /// Returns the engine's report as JSON. All requests that arrive while a report is being created share the next
+    /// report.
     private func report() async throws -> [UInt8] {
         let arrival = Uptime.sinceBoot()
         return try await self.reports.run {

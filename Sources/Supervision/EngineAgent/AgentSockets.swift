@@ -13,8 +13,8 @@ struct StackLocation {
 
 /// The places where the agents with one name have their sockets.
 ///
-/// An agent outside a service has its socket in a directory that only its user can access. The socket's name is derived from the
-/// folder of its stack, and the link `NAME.socket.file` leads to the stack's file.
+/// An agent outside a service has its socket in a directory that only its user can access. The socket's name is derived
+/// from the folder of its stack, and the link `NAME.socket.file` leads to the stack's file.
 struct AgentSockets {
     let program: String
 
@@ -27,7 +27,8 @@ struct AgentSockets {
     /// The possible directories of a user's agents, best first.
     /// A job of cron has no `XDG_RUNTIME_DIR`, and a read-only container can often write only to /dev/shm.
     func directories(of user: uid_t = geteuid()) -> [String] {
-        // The containers of a pod share /dev/shm, but each has its own files. So the name includes the container's mount namespace.
+        // The containers of a pod share /dev/shm, but each has its own files. So the name includes the container's
+        // mount namespace.
         var mounts = stat()
         let container = stat("/proc/self/ns/mnt", &mounts) == 0 ? "-\(mounts.st_ino)" : ""
         let name = "\(self.program)-\(user)"
@@ -64,12 +65,14 @@ struct AgentSockets {
         return realPath(of: URL(filePath: file).deletingLastPathComponent().path)
     }
 
-    /// Whether this user runs a stack in this folder. Also true if the user has run one there earlier and its file still exists, whatever the file's name is.
+    /// Whether this user runs a stack in this folder. Also true if the user has run one there earlier and its file
+    /// still exists, whatever the file's name is.
     func hasStack(in folder: String) -> Bool {
         self.sockets(of: geteuid(), stack: folder).contains { access($0, F_OK) == 0 || access("\($0).file", F_OK) == 0 }
     }
 
-    /// Finds a user's agent for the stack in a folder, which can also be a service. Without a folder, finds the service.
+    /// Finds a user's agent for the stack in a folder, which can also be a service. Without a folder, finds the
+    /// service.
     func runningAgent(of user: uid_t = geteuid(), stack folder: String?) async -> String? {
         let isOwn = user == geteuid()
         let services =
@@ -103,7 +106,8 @@ struct AgentSockets {
         return nil
     }
 
-    /// Whether an agent accepts connections at `path`. The file alone is not enough, because a killed agent leaves its socket behind.
+    /// Whether an agent accepts connections at `path`. The file alone is not enough, because a killed agent leaves its
+    /// socket behind.
     static func isListening(_ path: String) -> Bool {
         var (address, status) = (sockaddr_un(), stat())
         guard lstat(path, &status) == 0, status.st_mode & S_IFMT == S_IFSOCK,

@@ -7,7 +7,8 @@ import HoldfastUtilities
 package import Logging
 import ProcessWorkers
 
-/// An engine together with an agent's settings and plugins. The commands `run` and `check` use it, in `holdfastd` and in other agents.
+/// An engine together with an agent's settings and plugins. The commands `run` and `check` use it, in `holdfastd` and
+/// in other agents.
 package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
 
     package var control: EngineControl
@@ -66,7 +67,8 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         )
     }
 
-    /// Makes the workers of the agent and of all its plugins match these settings, in one step. Changes nothing if it throws.
+    /// Makes the workers of the agent and of all its plugins match these settings, in one step. Changes nothing if it
+    /// throws.
     private func install(_ settings: LoadedSettings<Settings>, _ contents: ExternalWorkers.Contents?) async throws
         -> GraphChanges
     {
@@ -97,7 +99,8 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
 
     /// Reads the settings again, applies them, and describes the result. Changes nothing if it throws.
     ///
-    /// - Parameter path: the settings file to read if the agent has run without a file so far. Otherwise, the agent reads the same file as before, which must still exist.
+    /// - Parameter path: the settings file to read if the agent has run without a file so far. Otherwise, the agent
+    ///   reads the same file as before, which must still exist.
     package func reload(in process: AgentProcess, path: String? = nil) async throws -> String {
         let new = try LoadedSettings<Settings>(agent: process.name, path: self.settings.path ?? path)
         let (summary, warnings) = try await self.reload(new)

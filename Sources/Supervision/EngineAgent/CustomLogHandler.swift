@@ -2,7 +2,8 @@ import HoldfastSystemd
 import HoldfastUtilities
 import Logging
 
-/// Passes log events to a handler that the agent has chosen. It follows the setting `log-level` and hides secrets, as the standard handler does.
+/// Passes log events to a handler that the agent has chosen. It follows the setting `log-level` and hides secrets, as
+/// the standard handler does.
 struct CustomLogHandler: LogHandler {
     /// Replaces an error whose description contains a secret.
     private struct RedactedError: Error, CustomStringConvertible {

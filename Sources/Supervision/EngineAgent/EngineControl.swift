@@ -23,7 +23,8 @@ package struct EngineControl: Sendable {
     package var faults: FaultHistory?
     /// The plugins, if the agent has a directory for them.
     package var plugins: ExternalWorkers?
-    /// The workers that only observe others. Their many inputs would clutter the graph, so the graph shows these workers only if they fail, or on request.
+    /// The workers that only observe others. Their many inputs would clutter the graph, so the graph shows these
+    /// workers only if they fail, or on request.
     package var observers: Set<String> = []
     /// Whether a bounce of a parked worker starts that worker. If false, as in a controller, the bounce is rejected.
     var bounceStartsParkedWorker = false
@@ -33,7 +34,8 @@ package struct EngineControl: Sendable {
     /// Creates the control for an engine.
     package init(_ engine: Engine) { self.engine = engine }
 
-    /// Runs `Report`, `Plugins`, `Why`, `Impact`, `Graph`, `Timeline`, `Fail`, `Bounce`, `Park`, `Resume` or `Signal`. The parameters and the result are JSON objects.
+    /// Runs `Report`, `Plugins`, `Why`, `Impact`, `Graph`, `Timeline`, `Fail`, `Bounce`, `Park`, `Resume` or `Signal`.
+    /// The parameters and the result are JSON objects.
     package func call(_ method: String, parameters: [UInt8]) async throws(Failure) -> [UInt8] {
         do {
             guard let method = EngineMethod(rawValue: method) else {

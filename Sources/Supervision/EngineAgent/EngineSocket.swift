@@ -9,10 +9,11 @@ import Logging
 import NIOCore
 import NIOPosix
 
-/// Serves the Unix socket through which operators query and control the engine. It is not a worker, so it also works while all workers are down.
+/// Serves the Unix socket through which operators query and control the engine. It is not a worker, so it also works
+/// while all workers are down.
 ///
-/// Each request and each response is one line with a JSON message. There is no log-in: every user with permission to open
-/// the socket can send commands.
+/// Each request and each response is one line with a JSON message. There is no log-in: every user with permission to
+/// open the socket can send commands.
 struct EngineSocket: Sendable {
     let path: String
     let requests: AgentRequests
@@ -78,7 +79,8 @@ struct EngineSocket: Sendable {
         } else if events >= 0 {
             close(events)
         }
-        // Fall back to polling. The user may have reached the limit of inotify, or the event may have been for another attribute.
+        // Fall back to polling. The user may have reached the limit of inotify, or the event may have been for another
+        // attribute.
         while access(self.path, F_OK) == 0 { try await EngineClock.real.sleep(for: .seconds(1)) }
     }
 

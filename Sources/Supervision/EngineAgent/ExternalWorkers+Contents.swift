@@ -50,7 +50,8 @@ extension ExternalWorkers {
             self.refused.sort { $0.name < $1.name }
         }
 
-        /// Declares the workers, and rejects the plugins that conflict with the agent's `own` workers or with each other.
+        /// Declares the workers, and rejects the plugins that conflict with the agent's `own` workers or with each
+        /// other.
         mutating func declare(
             beside own: Graph,
             in engine: Engine,
@@ -60,7 +61,8 @@ extension ExternalWorkers {
             for (name, version) in self.versions {
                 guard let plugin = version.sharedObject else { continue }
                 do { self.versions[name]?.graph = try graph(plugin, name) } catch {
-                    // If the plugin already runs, fail the whole reload. Otherwise, its old workers would get the new settings.
+                    // If the plugin already runs, fail the whole reload. Otherwise, its old workers would get the new
+                    // settings.
                     guard self.previous[name] == nil else { throw error }
                     self.reject(name, PluginRejection(plugin: name, reason: .entryFailed("\(error)")))
                 }

@@ -13,9 +13,11 @@ package protocol SharedObjectLoader: Sendable {
     func load(_ file: PluginFile, faults: FaultHistory?) throws -> any EnginePlugin.Type
 }
 
-/// Reads the plugins of a directory: external programs (see `ProgramFiles`), and shared objects (`NAME.so`) if it has a loader.
+/// Reads the plugins of a directory: external programs (see `ProgramFiles`), and shared objects (`NAME.so`) if it has a
+/// loader.
 ///
-/// A reload calls `read`, `Contents.declare` and `commit`, in this order and from one task. The properties are thread-safe.
+/// A reload calls `read`, `Contents.declare` and `commit`, in this order and from one task. The properties are
+/// thread-safe.
 package struct ExternalWorkers: Sendable {
     private let directory: PluginDirectory
     let stack: Stack?
@@ -52,7 +54,8 @@ package struct ExternalWorkers: Sendable {
 
     /// The status for the agent's exit, if a program with `ends-stack` determines it.
     var exitStatus: Int32? {
-        // If the selected program has not ended by itself, the run has failed. For example, interrupted tests have not passed.
+        // If the selected program has not ended by itself, the run has failed. For example, interrupted tests have not
+        // passed.
         let wasInterrupted = self.current.versions.values.flatMap(\.programs).contains {
             $0.declaration.endsStack && self.stack?.selection.contains($0.name) == true
         }
@@ -83,7 +86,8 @@ package struct ExternalWorkers: Sendable {
     /// The programs with the key `essential`, including rejected ones.
     var essentialWorkers: [String] { self.current.essentialWorkers }
 
-    /// Reads all files, and decodes the settings of the shared objects. If a changed file is rejected, its previous version stays.
+    /// Reads all files, and decodes the settings of the shared objects. If a changed file is rejected, its previous
+    /// version stays.
     ///
     /// Throws if the directory cannot be used at the start, or if the settings of a running plugin have become invalid.
     func read<Settings>(addingTo settings: inout LoadedSettings<Settings>) throws -> Contents {
@@ -170,7 +174,8 @@ package struct ExternalWorkers: Sendable {
         }
     }
 
-    /// Loads a shared object. If a version of it is already loaded, returns that version, because Swift code cannot be unloaded.
+    /// Loads a shared object. If a version of it is already loaded, returns that version, because Swift code cannot be
+    /// unloaded.
     private func sharedObject(_ file: PluginFile, replacing old: Version?) throws -> Version {
         guard let loader = self.loader else {
             throw ConfigurationError("\(file.path): \(RemovedNames.problem(with: "NAME.so") ?? "")")

@@ -5,7 +5,8 @@ import HoldfastCCrash
 import HoldfastUtilities
 package import Logging
 
-/// Remembers crashes and an operator's parks across restarts, and parks the affected workers; see `Manifold.quarantinable()`.
+/// Remembers crashes and an operator's parks across restarts, and parks the affected workers; see
+/// `Manifold.quarantinable()`.
 ///
 /// Pass it to `EngineControl` and `ExternalWorkers`. Thread-safe.
 package struct FaultHistory: Sendable {
@@ -16,7 +17,8 @@ package struct FaultHistory: Sendable {
     /// The content of the file. It has its own lock, so that the engine never waits for the disk.
     private let saved = Locked(FaultRecord())
 
-    /// Reads the files `faults.json` and `last-crash` in `directory`, and begins to record crashes. Call this once, before installing manifolds.
+    /// Reads the files `faults.json` and `last-crash` in `directory`, and begins to record crashes. Call this once,
+    /// before installing manifolds.
     package init(directory: String, engine: Engine, runsStack: Bool = false, logger: Logger) async {
         self.runsStack = runsStack
         self.file = URL(filePath: directory).appending(path: "faults.json")

@@ -26,7 +26,8 @@ struct FaultRecord: Codable, Equatable, Sendable {
         self.crashes.append(
             Crash(number: (self.crashes.last?.number ?? 0) + 1, time: time, worker: worker, plugin: plugin)
         )
-        // Remove old crashes of the same worker or plugin first. Otherwise, they could push out the crashes that keep other workers in quarantine.
+        // Remove old crashes of the same worker or plugin first. Otherwise, they could push out the crashes that keep
+        // other workers in quarantine.
         let same = self.crashes.indices.filter {
             self.crashes[$0].worker == worker && self.crashes[$0].plugin == plugin
         }

@@ -2,7 +2,8 @@ import FoundationEssentials
 import HoldfastSystemd
 import HoldfastUtilities
 
-/// The events of every agent, with their explanations for `journalctl -x`. An event is a log line with the metadata `event`.
+/// The events of every agent, with their explanations for `journalctl -x`. An event is a log line with the metadata
+/// `event`.
 struct JournalCatalog {
     let program: String
     var runsStack = false
@@ -78,7 +79,8 @@ struct JournalCatalog {
         return words.reduce(text) { $0.replacing($1.0, with: $1.1) }
     }
 
-    /// Returns the `MESSAGE_ID` of an event. It is a hash of the names of the program and the event, because all programs on a host share one set of ids. Operators rely on these ids, so never change the hash.
+    /// Returns the `MESSAGE_ID` of an event. It is a hash of the names of the program and the event, because all
+    /// programs on a host share one set of ids. Operators rely on these ids, so never change the hash.
     private func id(of event: String) -> String {
         var generator = SeededGenerator(seed: 0)
         for byte in "\(self.program) \(event)".utf8 {
@@ -87,7 +89,8 @@ struct JournalCatalog {
         return (0..<32).map { _ in String(generator.next() % 16, radix: 16) }.joined()
     }
 
-    /// If the line is an event, adds its `MESSAGE_ID`. Otherwise, appends the metadata to the message, because `journalctl` shows only the message.
+    /// If the line is an event, adds its `MESSAGE_ID`. Otherwise, appends the metadata to the message, because
+    /// `journalctl` shows only the message.
     static func prepare(_ line: inout LogLine, messageIDs: [String: String]) {
         line.metadata["worker"] = line.metadata.removeValue(forKey: "manifold")
         if let event = line.metadata["event"] {

@@ -6,7 +6,8 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 
-/// A read-only HTTP server that answers one request on each connection. It is not a worker, so it also works during a shutdown.
+/// A read-only HTTP server that answers one request on each connection. It is not a worker, so it also works during a
+/// shutdown.
 struct Monitor: Sendable {
     typealias Listener = NIOAsyncChannel<Connection, Never>
     typealias Connection = NIOAsyncChannel<HTTPServerRequestPart, HTTPServerResponsePart>

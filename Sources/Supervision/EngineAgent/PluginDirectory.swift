@@ -13,7 +13,8 @@ package struct PluginDirectory: Sendable, Hashable {
     /// The maximum number of plugins in a directory.
     static let largestCount = 256
 
-    /// Returns the same directory, with a path that contains no symbolic links. Throws an error if it is not a directory.
+    /// Returns the same directory, with a path that contains no symbolic links. Throws an error if it is not a
+    /// directory.
     ///
     /// - Parameter isProtected: whether to throw also if another user can change its content or replace it.
     package func resolved(isProtected: Bool = true) throws(PluginDirectoryError) -> PluginDirectory {
@@ -77,7 +78,8 @@ extension stat {
     /// Describes why other users can change the file, for example because of its permissions. Nil if only the current
     /// user and root can change it.
     fileprivate func writableByOthers(at path: String) -> String? {
-        // Accept a read-only mount, because container platforms mount configuration read-only with any owner and mode. This does not apply in a systemd unit, whose sandbox can make a mount read-only for this process alone.
+        // Accept a read-only mount, because container platforms mount configuration read-only with any owner and mode.
+        // This does not apply in a systemd unit, whose sandbox can make a mount read-only for this process alone.
         var mount = statvfs()
         if getenv("INVOCATION_ID") == nil, statvfs(path, &mount) == 0, mount.f_flag & UInt(ST_RDONLY) != 0 {
             return nil
@@ -134,7 +136,8 @@ package struct PluginFile: Sendable {
     /// Identifies the content (FNV-1a).
     package let checksum: UInt64
 
-    /// Reads the file. Throws an error if the file cannot be read, is not a regular file, or is too large. If the file must be protected, also throws if other users can change it.
+    /// Reads the file. Throws an error if the file cannot be read, is not a regular file, or is too large. If the file
+    /// must be protected, also throws if other users can change it.
     package init(
         _ name: String,
         in directory: PluginDirectory,

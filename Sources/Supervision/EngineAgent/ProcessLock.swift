@@ -16,7 +16,8 @@ package enum ProcessLock {
         do { try await Self.acquire("\(directory)/agent.lock", for: directory) } catch is ConfigurationError {}
     }
 
-    /// Locks the file at `path`, and creates the file again if it was deleted. Waits briefly for the lock, because a killed process takes time to end.
+    /// Locks the file at `path`, and creates the file again if it was deleted. Waits briefly for the lock, because a
+    /// killed process takes time to end.
     static func acquire(_ path: String, for resource: String, remedy: String? = nil) async throws {
         for _ in 0..<20 where try Self.otherOwner(of: path) != nil {
             try await EngineClock.real.sleep(for: .milliseconds(50))

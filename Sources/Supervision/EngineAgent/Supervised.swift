@@ -11,13 +11,15 @@ package protocol Supervised: Sendable {
     /// Why a command must not end this process, with the remedy. Nil if it may.
     var reasonToKeepRunning: String? { get }
 
-    /// Returns the path for the control socket as soon as it may be used, or nil for no socket. Called again while there is no socket.
+    /// Returns the path for the control socket as soon as it may be used, or nil for no socket. Called again while
+    /// there is no socket.
     func socketPath() async throws -> String?
 
     /// Returns whether the program is ready, and one line for `systemctl status`.
     func status(_ report: EngineReport) async -> AgentHealth
 
-    /// Reads and applies the settings after a SIGHUP, and describes the result for the log. Must change nothing if it throws.
+    /// Reads and applies the settings after a SIGHUP, and describes the result for the log. Must change nothing if it
+    /// throws.
     func reload() async throws -> String
 
     /// Returns when the program's own threads have responded. The watchdog ends the process if this takes too long.

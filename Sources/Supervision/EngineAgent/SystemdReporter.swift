@@ -8,7 +8,8 @@ import Logging
 struct SystemdReporter: Sendable {
     /// While workers start or stop, the agent keeps asking for this much more time.
     private static let extraTime = Duration.seconds(30)
-    /// The pause between two reports, for each worker. A report takes longer with more workers, so a large agent creates reports less often. With 10,000 workers, its status can be 3 s old.
+    /// The pause between two reports, for each worker. A report takes longer with more workers, so a large agent
+    /// creates reports less often. With 10,000 workers, its status can be 3 s old.
     private static let pausePerWorker = Duration.microseconds(300)
 
     let agent: any Supervised
@@ -24,7 +25,9 @@ struct SystemdReporter: Sendable {
         self.agent.control.runsStack ? StackProgress(logger: self.logger) : nil
     }
 
-    /// Starts the reporting tasks, which run until the process ends. They are woken by the engine's thread, so they send nothing while that thread is blocked. Their errors are ignored, because they throw only if they are cancelled.
+    /// Starts the reporting tasks, which run until the process ends. They are woken by the engine's thread, so they
+    /// send nothing while that thread is blocked. Their errors are ignored, because they throw only if they are
+    /// cancelled.
     func start() {
         Task(executorPreference: Engine.threads) { try? await self.reportStatus() }
         Task(executorPreference: Engine.threads) { try? await self.reportStop() }

@@ -5,7 +5,8 @@ import HoldfastUtilities
 
 /// Distinguishes a closed terminal from a request to reload. Both send SIGHUP. Thread-safe.
 ///
-/// A SIGHUP stops the agent only if the terminal disappears at about the same time. So an agent that has outlived its shell can still be reloaded.
+/// A SIGHUP stops the agent only if the terminal disappears at about the same time. So an agent that has outlived its
+/// shell can still be reloaded.
 struct TerminalWatch: Sendable {
     private let hadTerminal = !holdfast_ignored_hangups() && Self.hasTerminal
     private let lastSignal = Locked<ContinuousClock.Instant?>(nil)

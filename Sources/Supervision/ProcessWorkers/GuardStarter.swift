@@ -16,7 +16,8 @@ public func runGuardStarter(socket: Int32) {
 
 /// A process with one thread that forks the guard of each program, so that all guards share most of their memory.
 ///
-/// If a guard is killed, the starter adopts the guard's processes and kills them. The starter keeps the guard's socket open until then. So when that socket closes, the agent can be sure that no process is left.
+/// If a guard is killed, the starter adopts the guard's processes and kills them. The starter keeps the guard's socket
+/// open until then. So when that socket closes, the agent can be sure that no process is left.
 struct GuardStarter {
     static let guardName = "worker-guard"
     /// The size of an encoded `Launch`, in bytes. It must fit into the default buffer of a socket.
@@ -40,7 +41,8 @@ struct GuardStarter {
         Self.fillRuntimeCaches()
     }
 
-    /// Runs a guard's code once before the first fork. The first use of a type fills caches of Swift's runtime, and the guards then share that memory.
+    /// Runs a guard's code once before the first fork. The first use of a type fills caches of Swift's runtime, and the
+    /// guards then share that memory.
     private static func fillRuntimeCaches() {
         // No program has an empty name, so this runs a guard's code without starting anything.
         let launch = Launch(
@@ -113,14 +115,17 @@ struct GuardStarter {
         // Let the program open its pipes as /dev/stdout and /dev/stderr after it has changed its user.
         for stream in [output, errors] where isatty(stream) == 0 { fchmod(stream, 0o666) }
         var agent = MessageSocket(closeDescriptors(except: socket))
-        // Standard input is a pipe that the guard keeps open, because some file watchers exit at the end of their input. A terminal would make programs expect a person. With a socket, bash would read ~/.bashrc as it does for a remote log-in.
+        // Standard input is a pipe that the guard keeps open, because some file watchers exit at the end of their
+        // input. A terminal would make programs expect a person. With a socket, bash would read ~/.bashrc as it does
+        // for a remote log-in.
         var input: [Int32] = [-1, -1]
         if isatty(STDOUT_FILENO) == 1, holdfast_pipe(&input) == 0 {
             dup2(input[0], STDIN_FILENO)
             close(input[0])
         }
         GuardedProgram.run(launch, supervisor: &agent) { program in
-            // Do not run the program if the starter has ended, because the program could then outlive a killed guard. The agent restarts the program under a new starter.
+            // Do not run the program if the starter has ended, because the program could then outlive a killed guard.
+            // The agent restarts the program under a new starter.
             guard getppid() != starter else { return }
             program.fail("\(launch.executable) was stopped, because the process \(HOLDFAST_GUARD_STARTER) was killed")
         }

@@ -53,7 +53,8 @@ final class GuardedProcess: Sendable {
     /// Returns the standard output, or nil if it exceeds its limit.
     private let capture: Task<[UInt8]?, Never>?
 
-    /// Starts a program, and waits until it runs. With an `outputLimit`, its standard output is stored instead of logged.
+    /// Starts a program, and waits until it runs. With an `outputLimit`, its standard output is stored instead of
+    /// logged.
     ///
     /// The program gets the variables and the deadlines of `Permits.current`.
     init(
@@ -158,7 +159,8 @@ final class GuardedProcess: Sendable {
         await state.changes().first { $0.id != nil || $0.outcome != nil }?.id
     }
 
-    /// Starts the guard. Unless `separatesStreams` is true, the program writes its standard output and standard error to `.output`, which keeps their order.
+    /// Starts the guard. Unless `separatesStreams` is true, the program writes its standard output and standard error
+    /// to `.output`, which keeps their order.
     private static func start(_ launch: Launch, separatesStreams: Bool, terminalMargin: Int?) async throws -> (
         requests: MessageSocket, reports: LineReader, streams: [StandardStream: LineReader]
     ) {

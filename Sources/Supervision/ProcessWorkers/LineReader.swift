@@ -49,8 +49,8 @@ struct LineReader: Sendable {
         if line.count > 0 { await body(line.take()) }
     }
 
-    /// Calls `body` with one or more whole lines at a time, until the input ends. Each line ends with a line feed, which is added to the
-    /// last one if necessary, and whenever a line exceeds `limit` bytes.
+    /// Calls `body` with one or more whole lines at a time, until the input ends. Each line ends with a line feed,
+    /// which is added to the last one if necessary, and whenever a line exceeds `limit` bytes.
     ///
     /// - Parameter line: collects the bytes after the last line feed.
     func forEachBatch(splittingAt limit: Int, in line: UnfinishedLine, _ body: ([UInt8]) async -> Void) async {

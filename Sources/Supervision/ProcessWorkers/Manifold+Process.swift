@@ -3,12 +3,13 @@ public import DependencyEngine
 extension Manifold {
     /// Declares a manifold that runs an external program, and logs its output.
     ///
-    /// The program must stay in the foreground. If it ends by itself, the manifold fails with a `ProgramError`. The manifold is ready
-    /// when the program has started. With `.readiness(.signalled)`, the program must send
-    /// `READY=1` as in sd_notify(3), and with `.liveness(.heartbeat(within:))`, it must keep sending `WATCHDOG=1`.
+    /// The program must stay in the foreground. If it ends by itself, the manifold fails with a `ProgramError`. The
+    /// manifold is ready when the program has started. With `.readiness(.signalled)`, the program must send `READY=1`
+    /// as in sd_notify(3), and with `.liveness(.heartbeat(within:))`, it must keep sending `WATCHDOG=1`.
     ///
-    /// A stop sends `Program.stopSignal`, waits for the time in `stopping(graceful:cancelled:)`, and then kills the program and all
-    /// its descendants. These processes are also killed if the agent is killed. `docs/agents/programs.md` is the guide.
+    /// A stop sends `Program.stopSignal`, waits for the time in `stopping(graceful:cancelled:)`, and then kills the
+    /// program and all its descendants. These processes are also killed if the agent is killed.
+    /// `docs/agents/programs.md` is the guide.
     public static func process<each I: Input>(
         _ resource: Resource<Void>,
         needs input: repeat each I,

@@ -4,11 +4,13 @@ import HoldfastProcesses
 import HoldfastUtilities
 import Logging
 
-/// Runs one program, and passes its notifications on to the engine. It is a standby while it waits for the program's permit.
+/// Runs one program, and passes its notifications on to the engine. It is a standby while it waits for the program's
+/// permit.
 ///
 /// As a job, it becomes ready when the program has succeeded and its permit is released.
 struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
-    /// The guard kills a program after its stop time. The engine waits this much longer, so that it gets the guard's report.
+    /// The guard kills a program after its stop time. The engine waits this much longer, so that it gets the guard's
+    /// report.
     private static let killTime = Duration.seconds(2)
 
     private var program: Program
@@ -17,7 +19,8 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
     private let timeToFail: Duration
     private let waitsForReady: Bool
     private let isJob: Bool
-    /// Whether the program has a probe or a floating address. As in `lease run`, such a program should never end by itself.
+    /// Whether the program has a probe or a floating address. As in `lease run`, such a program should never end by
+    /// itself.
     private let isService: Bool
     private var hasWatchdog = false
     private let process = Locked<GuardedProcess?>(nil)
@@ -108,7 +111,8 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
         }
         // `forwardReports` requests a restart, for which the engine first stops the dependents.
         if process.state.current.isLate { await context.stop.wait() }
-        // Record a failure for the lease, so that other hosts get the lease first. This is needed because the engine does not count the end of a batch or of the whole stack as a failure.
+        // Record a failure for the lease, so that other hosts get the lease first. This is needed because the engine
+        // does not count the end of a batch or of the whole stack as a failure.
         if !context.stop.isDraining, status != 0 || self.isService { context.stop.followsFailure = true }
         if self.isJob || self.program.onExit != nil, let hint = process.backgroundHint {
             context.logger.warning("it has \(hint)")

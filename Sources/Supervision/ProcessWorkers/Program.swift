@@ -36,16 +36,19 @@ public struct Program: Sendable {
     public var directory: String?
     /// The signal that asks the program to stop.
     public var stopSignal: Signal
-    /// Whether all processes get the stop signal at once, as with `KillMode=control-group`. Otherwise only the first one does.
+    /// Whether all processes get the stop signal at once, as with `KillMode=control-group`. Otherwise only the first
+    /// one does.
     public var signalsAll: Bool
-    /// The name or number of the user as which the program runs, with all groups of this user. The agent must run as root for this.
+    /// The name or number of the user as which the program runs, with all groups of this user. The agent must run as
+    /// root for this.
     public var user: String?
     /// How many lines of output are logged in the long run, from 1 to 10,000. A burst may have 50 times as many.
     /// Nil means 100 for the journal and other log handlers, and no limit for an agent's standard streams.
     public var logLinesPerSecond: Int?
     /// Whether an agent without a journal writes the program's lines unchanged, for example because they are JSON.
     public var hasRawOutput: Bool
-    /// An IP address that the host has while the program runs, and the network device for it. This needs a lease of at least 10 s, and root.
+    /// An IP address that the host has while the program runs, and the network device for it. This needs a lease of at
+    /// least 10 s, and root.
     public var floatingAddress: (address: String, device: String)?
     /// Set if the program is a line for the shell.
     private(set) var shellLine: String?
@@ -53,7 +56,8 @@ public struct Program: Sendable {
     private var executableInLine: String?
     /// Whether messages name the keys of a program file, instead of the properties of this type.
     package var isFromFile = false
-    /// If this is set, it is not a failure if the program ends by itself. The function receives the exit status, and must shut the engine down.
+    /// If this is set, it is not a failure if the program ends by itself. The function receives the exit status, and
+    /// must shut the engine down.
     package var onExit: (@Sendable (Int32) throws -> Void)?
     /// Waits until the program may start.
     package var acquirePermit: (@Sendable (PermitRequest) async throws -> any Permit)?
@@ -138,7 +142,8 @@ public struct Program: Sendable {
         return "\(executable) is missing or not executable: \(remedy)"
     }
 
-    /// Throws if the program of a shell line does not exist. Without this check, the shell would start, and the manifold would be ready for a moment.
+    /// Throws if the program of a shell line does not exist. Without this check, the shell would start, and the
+    /// manifold would be ready for a moment.
     func checkShellLine() throws {
         guard self.executableInLine != nil, let (_, paths) = self.executablePaths,
             paths.allSatisfy({ access($0, F_OK) != 0 && errno == ENOENT }), let problem = self.missingFile
@@ -155,9 +160,11 @@ public struct Program: Sendable {
         return (executable, paths.map { $0.hasPrefix("/") ? $0 : "\(self.directory ?? ".")/\($0)" })
     }
 
-    /// Runs the program until it ends, for example in a `Manifold.job` or a probe, and logs its output with `Logger.current`.
+    /// Runs the program until it ends, for example in a `Manifold.job` or a probe, and logs its output with
+    /// `Logger.current`.
     ///
-    /// If the task is cancelled, this method sends the stop signal, and kills all processes after `stopTime`. If a lease covers the calling worker, the program gets the lease's token, and ends before the lease does.
+    /// If the task is cancelled, this method sends the stop signal, and kills all processes after `stopTime`. If a
+    /// lease covers the calling worker, the program gets the lease's token, and ends before the lease does.
     ///
     /// - Throws: `ProgramError` unless the exit status is 0, or `CancellationError` if the task is cancelled.
     public func run(logLevel: Logger.Level = .info, stopTime: Duration = .seconds(3)) async throws {
@@ -166,7 +173,8 @@ public struct Program: Sendable {
 
     /// Runs the program until it ends, and returns its standard output as UTF-8 text. Logs only its standard error.
     ///
-    /// - Throws: `ProgramError` if the output has more than `outputLimit` bytes. The program is killed then. The other errors are those of `run(logLevel:stopTime:)`.
+    /// - Throws: `ProgramError` if the output has more than `outputLimit` bytes. The program is killed then. The other
+    ///   errors are those of `run(logLevel:stopTime:)`.
     public func run(outputLimit: Int, logLevel: Logger.Level = .info, stopTime: Duration = .seconds(3)) async throws
         -> String
     {

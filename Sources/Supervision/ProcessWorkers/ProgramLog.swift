@@ -5,7 +5,8 @@ import Logging
 
 /// Limits the rate of a program's output. Otherwise, one program could fill the journal.
 ///
-/// Lines over the rate wait in a short backlog, from which the oldest are dropped. So the last lines before a crash are never lost.
+/// Lines over the rate wait in a short backlog, from which the oldest are dropped. So the last lines before a crash are
+/// never lost.
 struct OutputLimiter {
     static let longestBacklog = 200
 
@@ -25,7 +26,8 @@ struct OutputLimiter {
         self.dropped += 1
     }
 
-    /// Returns the lines that may be logged now, and how many dropped lines to report. At the end of the output, no line remains.
+    /// Returns the lines that may be logged now, and how many dropped lines to report. At the end of the output, no
+    /// line remains.
     mutating func take(now: Uptime, isEnd: Bool = false) -> (lines: [ProgramLine], dropped: Int) {
         var lines: [ProgramLine] = []
         let isWarningDue = self.dropped > 0 && (isEnd || self.warnings.take(now: now))

@@ -1,6 +1,7 @@
 /// A line for the shell that runs exactly one program, which can therefore replace that shell.
 ///
-/// This is not a full parser of the shell's language. It rejects all syntax except a few forms that are known to be harmless.
+/// This is not a full parser of the shell's language. It rejects all syntax except a few forms that are known to be
+/// harmless.
 struct SimpleCommand {
     /// The reserved words and built-in commands of common shells, which `exec` cannot run or would run differently.
     private static let shellWords = Set(

@@ -1,7 +1,8 @@
 import DependencyEngine
 import HoldfastUtilities
 
-/// Collects the bytes of a line, and shows them if the program takes long to finish it, as with a question or a progress bar. Thread-safe.
+/// Collects the bytes of a line, and shows them if the program takes long to finish it, as with a question or a
+/// progress bar. Thread-safe.
 final class UnfinishedLine: Sendable {
     private struct State {
         var bytes: [UInt8] = []
@@ -48,7 +49,8 @@ final class UnfinishedLine: Sendable {
         }
     }
 
-    /// Ends a line that has become too long, and returns it. Bytes that may be the beginning of a secret stay for the next line.
+    /// Ends a line that has become too long, and returns it. Bytes that may be the beginning of a secret stay for the
+    /// next line.
     func split() -> [UInt8] {
         let line = self.take()
         let length = KnownSecrets.safeLength(of: line)

@@ -5,7 +5,8 @@ import HoldfastUtilities
 
 /// An IPv4 or IPv6 address that a host has only while it runs a program under a lease. The methods can block.
 package struct FloatingAddress: Codable, Sendable {
-    /// The longest lifetime of the address, in seconds. It must be short, because the kernel does not count the time while the host is suspended.
+    /// The longest lifetime of the address, in seconds. It must be short, because the kernel does not count the time
+    /// while the host is suspended.
     private static let longestLifetime: Int64 = 5
 
     private let text: String
@@ -23,7 +24,8 @@ package struct FloatingAddress: Codable, Sendable {
         (self.text, self.device, self.bytes, self.prefix) = (text, device, bytes, Int32(prefix))
     }
 
-    /// Why this host could not use the address now, or nil if it could. A host with a problem must not take the lease from another host.
+    /// Why this host could not use the address now, or nil if it could. A host with a problem must not take the lease
+    /// from another host.
     package var problem: String? {
         do {
             try self.require(holdfast_check_link(self.device))
@@ -37,7 +39,8 @@ package struct FloatingAddress: Codable, Sendable {
         if holdfast_remove_address(self.bytes, self.bytes.count) != 0 { sleep(UInt32(Self.longestLifetime + 2)) }
     }
 
-    /// Adds or renews the address with a lifetime that ends before `deadline`. Returns whether the address had to be added.
+    /// Adds or renews the address with a lifetime that ends before `deadline`. Returns whether the address had to be
+    /// added.
     fileprivate func renew(until deadline: Uptime) throws(LaunchError) -> Bool {
         try self.require(holdfast_check_link(self.device))
         // The kernel can remove an expired address more than a second late.
@@ -51,7 +54,8 @@ package struct FloatingAddress: Codable, Sendable {
                 holdfast_add_address(self.device, self.bytes, self.bytes.count, self.prefix, UInt32(seconds), &isNew)
             )
             wasMissing = wasMissing ?? isNew
-            // Repeat if the lifetime is now too long. This happens if this process was frozen after it had read the clock.
+            // Repeat if the lifetime is now too long. This happens if this process was frozen after it had read the
+            // clock.
             if lifetime() == seconds { return wasMissing == true }
         }
         if wasMissing != nil || .sinceBoot() >= deadline { self.remove() }
@@ -74,7 +78,8 @@ package struct FloatingAddress: Codable, Sendable {
     }
 }
 
-/// Renews a floating address for a guard. It uses another thread, because the guard must not wait for the kernel's network lock.
+/// Renews a floating address for a guard. It uses another thread, because the guard must not wait for the kernel's
+/// network lock.
 struct AddressKeeper {
     private static let announcementCount = 3
 

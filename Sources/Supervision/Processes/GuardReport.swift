@@ -4,9 +4,11 @@ package import Glibc
 /// A message from a supervisor to the guard of a running program.
 package enum GuardRequest: Codable, Sendable {
     case event(StopRules.Event)
-    /// Asks the guard to send a signal to the first process. Only the guard, as the parent, can be sure that the id still refers to that process.
+    /// Asks the guard to send a signal to the first process. Only the guard, as the parent, can be sure that the id
+    /// still refers to that process.
     case signal(Int32)
-    /// `lease run` has received a signal. If `isForGroup` is true, all processes in its process group have received it too.
+    /// `lease run` has received a signal. If `isForGroup` is true, all processes in its process group have received it
+    /// too.
     case received(Int32, isForGroup: Bool)
     /// `lease run` holds no leases any more, so the guard can end.
     case end
@@ -64,7 +66,8 @@ package struct MessageSocket: Sendable {
     /// Whether a complete message has already been read.
     var hasMessage: Bool { self.unread.contains(UInt8(ascii: "\n")) }
 
-    /// Returns up to `limit` complete messages. If there are none, reads once first. Returns `nil` if the other process has ended.
+    /// Returns up to `limit` complete messages. If there are none, reads once first. Returns `nil` if the other process
+    /// has ended.
     package mutating func receive<Message: Decodable>(_: Message.Type, limit: Int = .max) -> [Message]? {
         if !self.hasMessage {
             guard let bytes = readBytes(from: self.descriptor) else { return nil }

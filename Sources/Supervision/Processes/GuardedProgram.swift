@@ -6,7 +6,8 @@ import HoldfastUtilities
 ///
 /// The guard must block all signals. This type never waits for the supervisor while the program runs.
 package struct GuardedProgram {
-    /// `poll` does not count the time while the machine is suspended, so it must not wait longer than this for a deadline.
+    /// `poll` does not count the time while the machine is suspended, so it must not wait longer than this for a
+    /// deadline.
     private static let longestPause = Duration.milliseconds(500)
 
     private let firstProcess: pid_t
@@ -187,7 +188,8 @@ package struct GuardedProgram {
             return
         }
         self.address?.beginRemoval()
-        // Kill the known processes before the search, which is slow while they compete with the guard for the processor.
+        // Kill the known processes before the search, which is slow while they compete with the guard for the
+        // processor.
         var killedGroups: Set<pid_t> = []
         if !exchange(&self.hasKilledKnown, with: true) {
             if self.outcome.termination == nil { self.killWithGroup(self.firstProcess, &killedGroups) }

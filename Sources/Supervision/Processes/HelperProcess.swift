@@ -2,7 +2,8 @@ package import Glibc
 
 // The functions with which a supervisor starts a guard, and with which both set up their connection.
 
-/// Starts this program's own file under another name, with all signals blocked. Returns the process id, or nil and `errno`.
+/// Starts this program's own file under another name, with all signals blocked. Returns the process id, or nil and
+/// `errno`.
 ///
 /// The new process inherits `descriptor`, and receives its number as the only argument.
 package func startOwnProgram(as name: String, passing descriptor: Int32) -> pid_t? {

@@ -4,14 +4,16 @@ import HoldfastUtilities
 
 /// The processes that a guard has found in its latest search, so that it can kill them at a deadline without searching.
 ///
-/// A search takes time in proportion to the number of processes, and the guard competes with these processes for the processor.
+/// A search takes time in proportion to the number of processes, and the guard competes with these processes for the
+/// processor.
 struct KnownProcesses {
     /// The pause after a search is this many times as long as the processor time of the search.
     private static let pauseFactor = 300
     /// The guard handles its events at least this often during a search.
     private static let longestStep = Duration.milliseconds(2)
 
-    /// A descriptor refers to its process even after the process has ended and its id is in use again; see pidfd_open(2).
+    /// A descriptor refers to its process even after the process has ended and its id is in use again; see
+    /// pidfd_open(2).
     private var processes: [pid_t: (process: Descendant, descriptor: Int32)] = [:]
     private var search: (tree: ProcessTree, found: [Descendant], processorTime: Duration)?
     /// Most programs start their processes early, so the first searches are more frequent.
@@ -74,7 +76,8 @@ struct KnownProcesses {
             if Self.exists(known.descriptor) { return self.processes[process.id] = (process, known.descriptor) }
             close(known.descriptor)
         }
-        // Leave descriptors for searches. A process without a descriptor is killed with its group, or when a search finds it.
+        // Leave descriptors for searches. A process without a descriptor is killed with its group, or when a search
+        // finds it.
         guard self.processes.count < sysconf(Int32(_SC_OPEN_MAX)) / 2 else { return }
         let descriptor = holdfast_open_process(process.id)
         if descriptor >= 0 { self.processes[process.id] = (process, descriptor) }

@@ -13,7 +13,8 @@ package struct LaunchError: Error, CustomStringConvertible {
 
 /// Everything that a guard needs to run one program.
 package struct Launch: Codable, Sendable {
-    /// The directory, user and limits of a program that runs separately from its supervisor. The command of `lease run` has none, because it takes the place of its supervisor.
+    /// The directory, user and limits of a program that runs separately from its supervisor. The command of `lease run`
+    /// has none, because it takes the place of its supervisor.
     package struct Isolation: Codable, Sendable {
         let directory: String?
         let user: String?
@@ -104,7 +105,8 @@ package struct Launch: Codable, Sendable {
         throw LaunchError("cannot run \(self.executable) as \(user.name): \(remedy)")
     }
 
-    /// Applies `isolation` to the guard, so that the program inherits these settings. Returns the program's user if it differs from the guard's user.
+    /// Applies `isolation` to the guard, so that the program inherits these settings. Returns the program's user if it
+    /// differs from the guard's user.
     private static func enter(_ isolation: Isolation) throws(LaunchError) -> Account? {
         guard ProcessTree.isAvailable else { throw LaunchError("cannot read /proc/thread-self/children", errno) }
         if let directory = isolation.directory {
@@ -112,7 +114,8 @@ package struct Launch: Codable, Sendable {
             setenv("PWD", FileManager.default.currentDirectoryPath, 1)
         }
         for name in Self.supervisorVariables { unsetenv(name) }
-        // A `lease run` inside the program must not act as the main process of a systemd unit, because it would then report a standby as ready.
+        // A `lease run` inside the program must not act as the main process of a systemd unit, because it would then
+        // report a standby as ready.
         setenv("SYSTEMD_EXEC_PID", "\(getpid())", 1)
         if let mask = isolation.fileMask { umask(mask) }
         if let limit = isolation.fileLimit {

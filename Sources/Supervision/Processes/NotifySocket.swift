@@ -31,7 +31,8 @@ package enum ServiceMessage: Equatable, Sendable {
 
 /// The socket on which a guard receives the sd_notify(3) messages of its program.
 ///
-/// The socket has a path, because some programs cannot use an abstract address. All users can reach the socket, because many programs change their user.
+/// The socket has a path, because some programs cannot use an abstract address. All users can reach the socket, because
+/// many programs change their user.
 package struct NotifySocket {
     /// The limit of systemd, in bytes.
     private static let largestMessage = 4_096
@@ -93,7 +94,8 @@ package struct NotifySocket {
             if process.id == sender.process { return true }
             users.insert(process.user)
         }
-        // If the sender has ended, only its user is known. Accept the message if the program has a process of that user, because such a user could also control the program with signals.
+        // If the sender has ended, only its user is known. Accept the message if the program has a process of that
+        // user, because such a user could also control the program with signals.
         return sender.process > 0 && kill(sender.process, 0) < 0 && errno == ESRCH && users.contains(sender.user)
     }
 }

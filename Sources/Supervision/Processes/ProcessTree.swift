@@ -26,25 +26,26 @@ package struct Descendant: CustomStringConvertible {
     /// Whether the descendant runs as another user, so that this process may not send signals to it.
     package var isProtected: Bool { !self.isZombie && kill(self.id, 0) < 0 && errno == EPERM }
 
-    /// Kills the descendant, unless it is the guard of a nested run. That guard revokes its leases and ends by itself when
-    /// its `lease run` is killed.
+    /// Kills the descendant, unless it is the guard of a nested run. That guard revokes its leases and ends by itself
+    /// when its `lease run` is killed.
     package func forceEnd() { kill(self.id, self.isGuard ? SIGCONT : SIGKILL) }
 
     package var description: String { "\(self.name) (\(self.id))" }
 }
 
-/// Finds the descendants of this process in `/proc`, one at a time and direct children first. Call `holdfast_adopt_orphans`
-/// before, so that daemons remain descendants.
+/// Finds the descendants of this process in `/proc`, one at a time and direct children first. Call
+/// `holdfast_adopt_orphans` before, so that daemons remain descendants.
 ///
-/// Processes can be missing if others begin or end during the search. To kill all of them, repeat the search until it finds none.
+/// Processes can be missing if others begin or end during the search. To kill all of them, repeat the search until it
+/// finds none.
 package struct ProcessTree: Sequence, IteratorProtocol {
     /// The name of the process that guards the command of `lease run`.
     package static let leaseGuard = "lease-guard"
 
     package static var isAvailable: Bool { access("/proc/thread-self/children", R_OK) == 0 }
 
-    /// `/proc` can belong to an outer PID namespace. It then lists several ids for each process. This is the position of
-    /// the id that this process must use.
+    /// `/proc` can belong to an outer PID namespace. It then lists several ids for each process. This is the position
+    /// of the id that this process must use.
     private static let namespaceIndex = Swift.max(ProcessStatus(of: "self")["NSpid"].count - 1, 0)
 
     private let excluded: Set<pid_t>
@@ -52,7 +53,8 @@ package struct ProcessTree: Sequence, IteratorProtocol {
     private let inspectsShells: Bool
     /// The standard input of this process, which the program has inherited.
     private var ownInput: String?
-    /// Whether this process itself looks like a background job. If so, all its descendants look like background jobs too.
+    /// Whether this process itself looks like a background job. If so, all its descendants look like background jobs
+    /// too.
     private var isInBackground = false
     /// The folders in `/proc` of the processes that the search has found, beginning with that of this process.
     private var folders: [String] = []
@@ -61,7 +63,8 @@ package struct ProcessTree: Sequence, IteratorProtocol {
     private var ids: [String: pid_t] = [:]
     /// The index in `folders` of the next process to read.
     private var position = 0
-    /// The process whose children are being listed, with the threads that are not read yet. Each thread has its own children.
+    /// The process whose children are being listed, with the threads that are not read yet. Each thread has its own
+    /// children.
     private var current: (process: Descendant?, folder: String, threads: [String])?
 
     package enum Step {
@@ -121,7 +124,8 @@ package struct ProcessTree: Sequence, IteratorProtocol {
         func number(_ key: String) -> pid_t? { status[key].dropFirst(Self.namespaceIndex).first.flatMap { pid_t($0) } }
         var process: Descendant?
         if !isOwn {
-            // Check the parent, because the process may have ended since it was listed, and another one may have its id.
+            // Check the parent, because the process may have ended since it was listed, and another one may have its
+            // id.
             guard let id = Self.namespaceIndex == 0 ? pid_t(folder) : number("NSpid"), id > 0,
                 !self.excluded.contains(id),
                 let parent = status["PPid"].first, self.foundFolders.contains(parent)
@@ -142,7 +146,8 @@ package struct ProcessTree: Sequence, IteratorProtocol {
         if self.inspectsShells {
             let input = try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(folder)/fd/0")
             let ignored = status.signals("SigIgn")
-            // A wait for a pipe does not count, because a shell that reads the output of its command also wakes up without a signal.
+            // A wait for a pipe does not count, because a shell that reads the output of its command also wakes up
+            // without a signal.
             let isWaiting =
                 status["State"].first?.first == "S"
                 && !String(decoding: contents(ofProcFile: "\(folder)/wchan"), as: UTF8.self).contains("pipe")
@@ -153,7 +158,8 @@ package struct ProcessTree: Sequence, IteratorProtocol {
                 pending: status.signals("ShdPnd"),
                 waitCount: isWaiting ? status["voluntary_ctxt_switches"].first.flatMap { Int($0) } : nil
             )
-            // A script starts a background job without input, and with SIGINT and SIGQUIT ignored. Many shells ignore SIGQUIT anyway.
+            // A script starts a background job without input, and with SIGINT and SIGQUIT ignored. Many shells ignore
+            // SIGQUIT anyway.
             let isInBackground = input == "/dev/null" && ignored.contains(shell == nil ? SIGQUIT : SIGINT)
             if isOwn { (self.ownInput, self.isInBackground) = (input, isInBackground) }
             process?.shell = shell
@@ -166,7 +172,8 @@ package struct ProcessTree: Sequence, IteratorProtocol {
         self.current = (process, folder, threads ?? [])
     }
 
-    /// Reaps the children that have ended. Returns whether any are left, and how `process` has ended if it was one of them.
+    /// Reaps the children that have ended. Returns whether any are left, and how `process` has ended if it was one of
+    /// them.
     package static func reap(watching process: pid_t) -> (hasChildren: Bool, termination: Termination?) {
         var (status, termination) = (Int32(0), Termination?.none)
         while true {

@@ -3,7 +3,8 @@ package import HoldfastUtilities
 
 /// The description of a service that `lease run`, program files and `Program` share, with the rules for its values.
 ///
-/// Messages name each option by its key in a program file. The parameter `spell` of a method converts this key to the name that the user has written.
+/// Messages name each option by its key in a program file. The parameter `spell` of a method converts this key to the
+/// name that the user has written.
 package struct ServiceOptions: Sendable {
     /// The number of the stop signal. Nil if the user has named an unknown one.
     package var stopSignal: Int32?
@@ -38,7 +39,8 @@ package struct ServiceOptions: Sendable {
         self.address.flatMap { FloatingAddress($0, device: self.device ?? "") }
     }
 
-    /// Returns the first option that is not valid. `text` describes the problem, and continues a sentence that begins with the option's name.
+    /// Returns the first option that is not valid. `text` describes the problem, and continues a sentence that begins
+    /// with the option's name.
     package func problem(spell: (String) -> String = { $0 }) -> (option: String, text: String)? {
         var rules = [
             (self.stopSignal != nil, "stop-signal", "must be the name of a signal, such as SIGINT or SIGRTMIN+3"),
@@ -75,7 +77,8 @@ package struct ServiceOptions: Sendable {
         return rules.first { !$0.0 }.map { ($1, $2) }
     }
 
-    /// Explains why the service was killed and how to avoid that. The text continues a sentence that begins with the name of the service.
+    /// Explains why the service was killed and how to avoid that. The text continues a sentence that begins with the
+    /// name of the service.
     package func explain(_ cause: StopRules.KillCause, spell: (String) -> String) -> String {
         let signal = signalName(of: self.stopSignal ?? SIGTERM)
         func remedy(raising option: String) -> String {

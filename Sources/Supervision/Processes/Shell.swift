@@ -35,7 +35,8 @@ struct Shell {
 
     func ignores(_ signal: Int32) -> Bool { self.ignored.contains(signal) }
 
-    /// Whether the shell seems to have got this signal. Call this only if its children are the same as at the time of `earlier`.
+    /// Whether the shell seems to have got this signal. Call this only if its children are the same as at the time of
+    /// `earlier`.
     ///
     /// A shell that waits for a command does not run until that command ends or a signal arrives.
     func hasReceived(_ signal: Int32, since earlier: Shell) -> Bool {

@@ -16,7 +16,8 @@ struct SignalTargets {
     private var passedShells: Set<pid_t> = []
     /// The shells whose later commands get no signal, because a trap may have started them.
     private var shellsWithTraps: Set<pid_t> = []
-    /// The shells below other programs, as of the latest search. A launcher such as `npm run` forwards the signal to its shell.
+    /// The shells below other programs, as of the latest search. A launcher such as `npm run` forwards the signal to
+    /// its shell.
     private var watchedShells: [pid_t: (shell: Shell, children: Set<pid_t>)] = [:]
     private var consumersSparedUntil = Uptime.zero
     private var hasSparedConsumer = false
@@ -88,7 +89,8 @@ struct SignalTargets {
         }
     }
 
-    /// Returns the chosen processes that get the signal now. Processes that read a pipe get it later: in `server | tee log`, `tee` must outlive the server, which would otherwise die from SIGPIPE.
+    /// Returns the chosen processes that get the signal now. Processes that read a pipe get it later: in
+    /// `server | tee log`, `tee` must outlive the server, which would otherwise die from SIGPIPE.
     private mutating func dueProcesses(in processes: [Descendant], now: Uptime) -> [pid_t] {
         let running = processes.filter { self.chosen.contains($0.id) && !$0.isZombie }
         if running.contains(where: { !$0.readsPipe && !self.passedShells.contains($0.id) }) {

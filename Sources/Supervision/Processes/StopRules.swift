@@ -2,7 +2,8 @@ package import Glibc
 import HoldfastCProcess
 package import HoldfastUtilities
 
-/// Decides which processes of a program get which signal, and when. The guards of workers and of `lease run` both use it.
+/// Decides which processes of a program get which signal, and when. The guards of workers and of `lease run` both use
+/// it.
 ///
 /// This type has no side effects. `docs/agents/programs.md` lists the rules.
 package struct StopRules {
@@ -25,7 +26,8 @@ package struct StopRules {
 
     package enum Event: Codable, Sendable {
         case stop
-        /// The program has received a signal that it may survive, such as SIGINT. If its first process ends, the others must stop.
+        /// The program has received a signal that it may survive, such as SIGINT. If its first process ends, the others
+        /// must stop.
         case interrupted
         case firstEnded(Termination)
         case deadlines(ProgramDeadlines)
@@ -84,7 +86,8 @@ package struct StopRules {
             if case .signalled = termination { self.isInterrupted = true }
             if !self.options.waitsForJobs { self.beginStop(within: Self.killDelay, now: now) }
         case .deadlines(let new):
-            // Once a deadline has passed, new deadlines cannot postpone SIGKILL. A program that ignores the stop signal must still end.
+            // Once a deadline has passed, new deadlines cannot postpone SIGKILL. A program that ignores the stop signal
+            // must still end.
             if !self.isLate || new.kill < self.deadlines?.kill ?? .zero { self.deadlines = new }
         case .extend(let time): if self.isStopping { self.extendedUntil = now + time }
         case .kill: self.beginKill(.request, now: now)
@@ -92,7 +95,8 @@ package struct StopRules {
         if self.isInterrupted, self.firstEndedAt != nil { self.beginStop(within: self.options.timeLimit, now: now) }
     }
 
-    /// Applies the deadlines and time limits that have passed. Call this after each event, and when `pause(now:)` has passed.
+    /// Applies the deadlines and time limits that have passed. Call this after each event, and when `pause(now:)` has
+    /// passed.
     package mutating func advance(to now: Uptime) {
         if let deadlines = self.deadlines, now >= deadlines.stop {
             self.isLate = true
@@ -112,7 +116,8 @@ package struct StopRules {
         return process.isGuard || hasTime && process.name == ProcessTree.leaseGuard
     }
 
-    /// Returns the stop signals that are due. Reads only as many of `processes` as necessary, which must begin with the direct children.
+    /// Returns the stop signals that are due. Reads only as many of `processes` as necessary, which must begin with the
+    /// direct children.
     package mutating func stopSignals(for processes: some Sequence<Descendant>, now: Uptime) -> [(
         process: pid_t, signal: Int32
     )] {
@@ -182,7 +187,8 @@ package func signalName(of number: Int32) -> String {
     holdfast_signal_name(number).map { "SIG\(String(cString: $0))" } ?? "signal \(number)"
 }
 
-/// Returns the number of a signal such as `SIGWINCH`, `WINCH` or `SIGRTMIN+3`, or nil if there is no such signal. Also returns nil for SIGSTOP, because it cannot end a program.
+/// Returns the number of a signal such as `SIGWINCH`, `WINCH` or `SIGRTMIN+3`, or nil if there is no such signal. Also
+/// returns nil for SIGSTOP, because it cannot end a program.
 package func signalNumber(named name: String) -> Int32? {
     let name = name.trimmingPrefix("SIG")
     guard name == "RTMIN" || name.hasPrefix("RTMIN+") else {

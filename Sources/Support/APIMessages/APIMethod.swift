@@ -1,6 +1,8 @@
-/// A method of the API with the types of its parameters and its response. The server, the client library and the command share these types.
+/// A method of the API with the types of its parameters and its response. The server, the client library and the
+/// command share these types.
 ///
-/// Lease calls do not use this type, because `Codable` is too slow for them. `docs/leases/api.md` describes all methods.
+/// Lease calls do not use this type, because `Codable` is too slow for them. `docs/leases/api.md` describes all
+/// methods.
 package struct APIMethod<Parameters: Codable & Sendable, Response: Codable & Sendable>: Sendable {
     package let facade: String
     package let name: String

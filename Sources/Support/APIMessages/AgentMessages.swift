@@ -4,7 +4,8 @@ package enum AgentMethod: String, Sendable {
     case health = "Health"
     /// Returns an `EngineText` with the changes.
     case reload = "Reload"
-    /// Returns `RecentLines`. The optional parameters are the worker's `name`, and `after` with the cursor of an earlier response.
+    /// Returns `RecentLines`. The optional parameters are the worker's `name`, and `after` with the cursor of an
+    /// earlier response.
     case logs = "Logs"
     /// Ends a stack. Returns when its programs have stopped, unless the parameter `wait` is `no`.
     case stop = "Stop"

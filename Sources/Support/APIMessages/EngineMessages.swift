@@ -76,7 +76,8 @@ package struct EngineText: Codable, Sendable, Hashable {
     }
 }
 
-/// The parts of an `EngineReport` that the command shows. The command does not link the engine, because it would then start more slowly.
+/// The parts of an `EngineReport` that the command shows. The command does not link the engine, because it would then
+/// start more slowly.
 package struct WorkerList: Decodable, Sendable {
     package struct Worker: Decodable, Sendable {
         package let name: String
@@ -90,7 +91,8 @@ package struct WorkerList: Decodable, Sendable {
         package let abandoned: Int
         package let details: [String: String]?
         package let detailsMissing: String?
-        /// The state as the command `status` shows it. An agent of release 0.8 sends neither `label` nor `unchangedForMilliseconds`.
+        /// The state as the command `status` shows it. An agent of release 0.8 sends neither `label` nor
+        /// `unchangedForMilliseconds`.
         package let label: String?
         package let unchangedForMilliseconds: Int?
 

@@ -34,7 +34,8 @@ package struct OutputOptions: ParsableArguments, Sendable {
     }
 }
 
-/// Formats a duration in seconds with one decimal, for example `4.2s`. It is rounded down, so that a remaining time is never too long.
+/// Formats a duration in seconds with one decimal, for example `4.2s`. It is rounded down, so that a remaining time is
+/// never too long.
 package func seconds(_ duration: Duration) -> String {
     let (seconds, attoseconds) = duration.components
     return "\(seconds).\(attoseconds / 100_000_000_000_000_000)s"

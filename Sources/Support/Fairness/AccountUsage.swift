@@ -1,7 +1,8 @@
 /// Whether an account that uses `own` units of a shared space may use more, if `free` units are left.
 ///
-/// An account may use `factor` times the free space. By default, one account can thus fill three quarters of the space. Several busy
-/// accounts get equal parts, and always leave some space for others. This is the "dynamic threshold" of Choudhury and Hahne (1998).
+/// An account may use `factor` times the free space. By default, one account can thus fill three quarters of the space.
+/// Several busy accounts get equal parts, and always leave some space for others. This is the "dynamic threshold" of
+/// Choudhury and Hahne (1998).
 package func isWithinFairShare(_ own: Int, free: Int, factor: Int = 3) -> Bool { own < factor * free }
 
 /// How much of something each account uses.

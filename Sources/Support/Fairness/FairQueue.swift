@@ -22,7 +22,8 @@ package struct FairQueue: Sendable {
     private let costPerTurn: Int
     private var flows: [UInt64: Flow] = [:]
     private var newTurns = Deque<UInt64>()
-    /// An account without elements stays in this queue until its next turn, so that the account does not count as new again immediately.
+    /// An account without elements stays in this queue until its next turn, so that the account does not count as new
+    /// again immediately.
     private var oldTurns = Deque<UInt64>()
     private var arrivals = 0
     package private(set) var count = 0

@@ -6,8 +6,9 @@
 ///   only simple values, for example strings without escapes. For all other values, they return `nil`. Then read the
 ///   whole text again with the methods of the first group.
 ///
-/// The reader stores only its position, because a structure that stores a `Span` needs an experimental feature of Swift. Pass the same
-/// bytes to each method. The span checks each index, so a fault in this code cannot read other memory.
+/// The reader stores only its position, because a structure that stores a `Span` needs an experimental feature of
+/// Swift. Pass the same bytes to each method. The span checks each index, so a fault in this code cannot read other
+/// memory.
 @usableFromInline package struct JSONReader {
     private let maximumDepth: Int
     /// The number of bytes that have been read.
@@ -55,8 +56,8 @@
         return self.index == bytes.count
     }
 
-    /// Reads a string of printable ASCII characters without escapes, and returns the range of its bytes. Returns `nil` for
-    /// everything else.
+    /// Reads a string of printable ASCII characters without escapes, and returns the range of its bytes. Returns `nil`
+    /// for everything else.
     @inlinable @inline(__always)
     package mutating func plainString(in bytes: Span<UInt8>) -> Range<Int>? {
         guard self.skip(UInt8(ascii: "\""), in: bytes) else { return nil }
@@ -364,9 +365,11 @@ extension Span<UInt8> {
         self.extracting(range).withUnsafeBufferPointer { String(decoding: $0, as: UTF8.self) }
     }
 
-    /// Returns the index of the first quotation mark, backslash or byte that is not printable ASCII, or `count` if there is none.
+    /// Returns the index of the first quotation mark, backslash or byte that is not printable ASCII, or `count` if
+    /// there is none.
     ///
-    /// Checks eight bytes at a time; see "Determine if a word has a byte less than n" in Anderson's Bit Twiddling Hacks.
+    /// Checks eight bytes at a time; see "Determine if a word has a byte less than n" in Anderson's Bit Twiddling
+    /// Hacks.
     @inlinable package func endOfPlainText(from start: Int) -> Int {
         let ones: UInt64 = 0x0101_0101_0101_0101
         var index = start

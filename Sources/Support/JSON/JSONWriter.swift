@@ -2,8 +2,8 @@ package import NIOCore
 
 /// Appends JSON text to a `ByteBuffer`. Get one from `ByteBuffer.writeJSON(with:)`.
 ///
-/// The writer collects small pieces of text and appends them together, because each change of a `ByteBuffer` takes longer
-/// than copying a few bytes.
+/// The writer collects small pieces of text and appends them together, because each change of a `ByteBuffer` takes
+/// longer than copying a few bytes.
 @usableFromInline package struct JSONWriter: ~Copyable {
     /// The buffer on which `writeJSON(with:)` was called. Like `pending`, it is valid only during that call.
     fileprivate let buffer: UnsafeMutablePointer<ByteBuffer>
@@ -144,8 +144,8 @@ package import NIOCore
     /// Appends a number with at most eight digits.
     @inline(__always)
     private mutating func writeDigits(of number: UInt64, withLeadingZeros: Bool) {
-        // Split the number into groups of four digits, then of two, and then of one, with the first group in the lowest bits. One
-        // multiplication and one shift divide all groups at once, by 100 and then by 10.
+        // Split the number into groups of four digits, then of two, and then of one, with the first group in the lowest
+        // bits. One multiplication and one shift divide all groups at once, by 100 and then by 10.
         let fours = (number / 10_000) | (number % 10_000) << 32
         let hundreds = (fours &* 10_486) >> 20 & 0x0000_007f_0000_007f
         let twos = hundreds | (fours &- 100 &* hundreds) << 16

@@ -4,8 +4,9 @@ import NIOCore
 package import NIOPosix
 
 extension ServerBootstrap {
-    /// Makes the server pause if it cannot accept a connection, usually because the process has too many open files. Otherwise
-    /// it would try again immediately and keep a core busy. Logs one warning, and another one only after a minute without failures.
+    /// Makes the server pause if it cannot accept a connection, usually because the process has too many open files.
+    /// Otherwise it would try again immediately and keep a core busy. Logs one warning, and another one only after a
+    /// minute without failures.
     package func pausingAfterFailedAccepts(logger: Logger) -> Self {
         self.serverChannelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
@@ -15,8 +16,8 @@ extension ServerBootstrap {
     }
 }
 
-/// Turns `autoRead` off for a moment after a failed accept. SwiftNIO's `AcceptBackoffHandler` is not enough: it delays only the
-/// next read, but the current read stays pending until a connection was accepted.
+/// Turns `autoRead` off for a moment after a failed accept. SwiftNIO's `AcceptBackoffHandler` is not enough: it delays
+/// only the next read, but the current read stays pending until a connection was accepted.
 private final class AcceptFailureHandler: ChannelInboundHandler {
     typealias InboundIn = any Channel
 

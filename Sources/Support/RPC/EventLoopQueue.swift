@@ -28,9 +28,9 @@ package final class EventLoopQueue<Value: Sendable>: Sendable {
 
     /// Adds a value. If the queue is closed, drops the value and returns false.
     ///
-    /// - Parameter expectingMore: if this is true and the caller runs on another event loop, that loop first runs its queued tasks and then
-    ///   wakes the receiver. For example, Raft adds the responses for a whole log entry in one task. Waking the receiver for the first
-    ///   of them would cause many small writes.
+    /// - Parameter expectingMore: if this is true and the caller runs on another event loop, that loop first runs its
+    ///   queued tasks and then wakes the receiver. For example, Raft adds the responses for a whole log entry in one
+    ///   task. Waking the receiver for the first of them would cause many small writes.
     @discardableResult
     package func append(_ value: Value, expectingMore: Bool = false) -> Bool {
         let sender = expectingMore && !self.eventLoop.inEventLoop ? MultiThreadedEventLoopGroup.currentEventLoop : nil

@@ -48,8 +48,8 @@ package struct HTTPCodec {
 
 /// Passes received bytes to the HTTP decoder in small pieces, and can drop the rest.
 ///
-/// The decoder cannot stop within a piece. One TLS record can contain 600 requests, which would block the event loop for
-/// milliseconds.
+/// The decoder cannot stop within a piece. One TLS record can contain 600 requests, which would block the event loop
+/// for milliseconds.
 package final class InputSplitter: ChannelInboundHandler, RemovableChannelHandler {
     package typealias InboundIn = ByteBuffer
 

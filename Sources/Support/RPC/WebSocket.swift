@@ -13,10 +13,11 @@ package struct WebSocketViolation: Error, Sendable {
     }
 }
 
-/// Receives and sends the text messages of one connection, with NIOWebSocket's frames. Use it only on the channel's event loop.
+/// Receives and sends the text messages of one connection, with NIOWebSocket's frames. Use it only on the channel's
+/// event loop.
 ///
-/// The last handler of the pipeline owns this object, and calls `next` after each `channelReadComplete`. Frames are decoded
-/// only then. So a server can stop between two requests, and can raise the size limit after a log-in.
+/// The last handler of the pipeline owns this object, and calls `next` after each `channelReadComplete`. Frames are
+/// decoded only then. So a server can stop between two requests, and can raise the size limit after a log-in.
 package final class WebSocket: ChannelInboundHandler {
     package typealias InboundIn = WebSocketFrame
 
@@ -70,8 +71,8 @@ package final class WebSocket: ChannelInboundHandler {
 
     /// Returns the next message or control frame, or `nil` if more bytes are needed.
     ///
-    /// After an error, you can continue to call this method to receive the other end's close frame. But after a frame that
-    /// cannot be decoded, it always returns `nil`.
+    /// After an error, you can continue to call this method to receive the other end's close frame. But after a frame
+    /// that cannot be decoded, it always returns `nil`.
     package func next() throws(WebSocketViolation) -> Event? {
         while let frame = try self.nextFrame() {
             guard !frame.rsv1, !frame.rsv2, !frame.rsv3 else {

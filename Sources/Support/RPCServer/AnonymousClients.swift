@@ -4,10 +4,11 @@ import NIOCore
 
 /// The connections whose clients have not logged in. Thread-safe.
 ///
-/// If there are too many, old ones are closed to accept new ones. So clients that only keep connections open cannot lock out
-/// other clients, not even those with the same address.
+/// If there are too many, old ones are closed to accept new ones. So clients that only keep connections open cannot
+/// lock out other clients, not even those with the same address.
 ///
-/// The budget of an address limits how many TLS handshakes begin. Connections that have begun their handshake are closed last, because their clients would repeat this work.
+/// The budget of an address limits how many TLS handshakes begin. Connections that have begun their handshake are
+/// closed last, because their clients would repeat this work.
 final class AnonymousClients: Sendable {
     private struct Connection {
         var id: UInt64
@@ -24,14 +25,17 @@ final class AnonymousClients: Sendable {
         /// The connections that have cost nothing yet, because they are silent or wait for the budget.
         var unstarted: [Connection] { self.connections.filter { !$0.hasBegunHandshake } }
 
-        /// Removes the oldest unstarted connection. If at most a quarter of the connections are unstarted, removes the oldest of all connections instead. Otherwise stalled handshakes would leave new clients no time to begin their own handshakes.
+        /// Removes the oldest unstarted connection. If at most a quarter of the connections are unstarted, removes the
+        /// oldest of all connections instead. Otherwise stalled handshakes would leave new clients no time to begin
+        /// their own handshakes.
         mutating func removeLeastValuable() -> Connection {
             let hasEnough = self.connections.count { !$0.hasBegunHandshake } * 4 > self.connections.count
             return self.connections.remove(at: self.connections.firstIndex { hasEnough && !$0.hasBegunHandshake } ?? 0)
         }
     }
 
-    /// An address may exceed its limit with connections that are younger than this, because many clients can start at once.
+    /// An address may exceed its limit with connections that are younger than this, because many clients can start at
+    /// once.
     private static let gracePeriod = TimeAmount.seconds(2)
 
     private let limits: HTTPServerLimits
@@ -91,7 +95,8 @@ final class AnonymousClients: Sendable {
         }
     }
 
-    /// Closes the oldest unstarted connections of each address that has too many of them, and returns these addresses. Call this regularly.
+    /// Closes the oldest unstarted connections of each address that has too many of them, and returns these addresses.
+    /// Call this regularly.
     func closeExcess(now: NIODeadline) -> [String] {
         let excess = self.state.withLock { state in
             state.addresses = state.addresses.filter { !$0.value.connections.isEmpty || !$0.value.budget.isUnused }

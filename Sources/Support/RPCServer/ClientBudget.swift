@@ -21,8 +21,8 @@ package final class ClientBudget: Sendable {
 
     /// Creates a budget that allows bursts of two seconds' worth of bytes.
     ///
-    /// - Parameter step: if set, `charge` lengthens each wait so that it ends when the system's uptime is a multiple of `step`.
-    ///   Clients that wait then continue at the same moment.
+    /// - Parameter step: if set, `charge` lengthens each wait so that it ends when the system's uptime is a multiple of
+    ///   `step`. Clients that wait then continue at the same moment.
     package init(bytesPerSecond: Int, group: BudgetGroup? = nil, step: Duration? = nil) {
         self.bucket = .init(TokenBucket(capacity: 2 * bytesPerSecond, interval: .seconds(1) / bytesPerSecond))
         self.group = group
@@ -42,13 +42,15 @@ package final class ClientBudget: Sendable {
 
     package func refund(_ bytes: Int) { self.bucket.withLock { $0.refund(bytes) } }
 
-    /// Refunds the cost of a connection whose client has logged in. So only clients without an account use up the budget.
+    /// Refunds the cost of a connection whose client has logged in. So only clients without an account use up the
+    /// budget.
     func refundLogin() {
         self.refund(Self.connectionBytes)
         self.logins.add(1, ordering: .relaxed)
     }
 
-    /// The total time that `refundLogin` has refunded. When it grows, the delays that `charge` has returned become that much shorter.
+    /// The total time that `refundLogin` has refunded. When it grows, the delays that `charge` has returned become that
+    /// much shorter.
     var refundedTime: Duration {
         .seconds(Self.connectionBytes) / self.bytesPerSecond * self.logins.load(ordering: .relaxed)
     }
@@ -65,8 +67,8 @@ package final class ClientBudget: Sendable {
 
 /// Limits the total rate of several budgets, and divides it equally among those that are in use. Thread-safe.
 ///
-/// A budget is in use until it is full again. So a client that needs less than an equal part never waits, and the others get
-/// the rest. This approximates "generalized processor sharing" (Parekh and Gallager, 1993).
+/// A budget is in use until it is full again. So a client that needs less than an equal part never waits, and the
+/// others get the rest. This approximates "generalized processor sharing" (Parekh and Gallager, 1993).
 package final class BudgetGroup: Sendable {
     private struct Member: Comparable {
         /// The earliest time at which the budget can be full.

@@ -1,8 +1,8 @@
 import DequeModule
 import NIOCore
 
-/// Pauses a connection before its log-in while its address has used up its budget. This handler comes before the TLS handler, so that it also
-/// delays the work of TLS. Use it only on the channel's event loop.
+/// Pauses a connection before its log-in while its address has used up its budget. This handler comes before the TLS
+/// handler, so that it also delays the work of TLS. Use it only on the channel's event loop.
 final class ConnectionLimiter: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = Never
@@ -26,7 +26,8 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     private(set) var hasUnreadBytes = false
     private let server: ServerContext
     private var context: ChannelHandlerContext?
-    /// The budgets that the client's work is charged to. The connection waits for one budget after the other. So a client that waits for its own budget does not use up a shared budget.
+    /// The budgets that the client's work is charged to. The connection waits for one budget after the other. So a
+    /// client that waits for its own budget does not use up a shared budget.
     private var budgets: [ClientBudget] = []
     private var pause: (timer: Scheduled<Void>, budget: ClientBudget, bytes: Int)?
     /// The cost that has not been charged yet. It is negative at first, because the cost of the handshake includes the
@@ -72,7 +73,8 @@ final class ConnectionLimiter: ChannelDuplexHandler {
         if self.isLoggedIn {
             self.server.loggedOut()
         } else {
-            // The delayed work was not done. Without this refund, short connections could block their address for a long time.
+            // The delayed work was not done. Without this refund, short connections could block their address for a
+            // long time.
             if let pause { pause.budget.refund(pause.bytes) }
             self.server.anonymous.remove(self.id, from: self.address)
         }
@@ -169,8 +171,8 @@ final class ConnectionLimiter: ChannelDuplexHandler {
         self.group = group
     }
 
-    /// Records how much memory the connection uses for requests and responses. Returns false if the connection must be closed,
-    /// because its account uses too much.
+    /// Records how much memory the connection uses for requests and responses. Returns false if the connection must be
+    /// closed, because its account uses too much.
     func setMemory(_ bytes: @autoclosure () -> Int) -> Bool {
         guard let group = self.group else { return true }
         let bytes = bytes()

@@ -9,8 +9,8 @@ import NIOWebSocket
 /// Serves HTTP on a new connection, until the connection is closed or upgraded to another protocol, such as WebSocket.
 /// All state is used only on the channel's event loop.
 ///
-/// A request is handled only when the response to the previous one has been sent. So a client that does not read its responses
-/// causes neither work nor further responses.
+/// A request is handled only when the response to the previous one has been sent. So a client that does not read its
+/// responses causes neither work nor further responses.
 final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundIn = Never
@@ -33,7 +33,8 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
         case invalid(HTTPResponse)
     }
 
-    /// If a client sends more requests than this without waiting, the server closes the connection after answering these.
+    /// If a client sends more requests than this without waiting, the server closes the connection after answering
+    /// these.
     private static let queueLimit = 32
 
     private let server: ServerContext

@@ -77,7 +77,8 @@ package final class HTTPServer: Sendable {
                 .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
                 .childChannelOption(.writeBufferWaterMark, value: waterMark)
                 .childChannelOption(.recvAllocator, value: Self.receiveBuffers)
-                // With several reads in a row, SwiftNIO SSL would need and keep a larger buffer for the decrypted bytes.
+                // With several reads in a row, SwiftNIO SSL would need and keep a larger buffer for the decrypted
+                // bytes.
                 .childChannelOption(.maxMessagesPerRead, value: 1)
                 .childChannelInitializer { channel in
                     channel.eventLoop.makeCompletedFuture {
@@ -87,7 +88,8 @@ package final class HTTPServer: Sendable {
             var address =
                 socket == nil
                 ? try await HostResolver.shared.addresses(of: host, on: group.any(), takesTurn: false).get().first : nil
-            // Debian resolves a machine's own name to this loopback address, whereas other hosts resolve it to a real one.
+            // Debian resolves a machine's own name to this loopback address, whereas other hosts resolve it to a real
+            // one.
             if address == "127.0.1.1", address != host { address = "0.0.0.0" }
             if address == "::", Self.hasIPv6 {
                 bootstrap = bootstrap.serverChannelOption(

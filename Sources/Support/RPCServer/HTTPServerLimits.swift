@@ -15,8 +15,8 @@ package struct HTTPServerLimits: Sendable, Hashable {
     /// The maximum number of connections without a log-in; see `AnonymousClients`.
     package var anonymousConnections = 1_024
     package var anonymousConnectionsPerAddress = 128
-    /// The rate of work for connections without a log-in from one address; see `ClientBudget`. All addresses together get
-    /// four times as much.
+    /// The rate of work for connections without a log-in from one address; see `ClientBudget`. All addresses together
+    /// get four times as much.
     package var anonymousBytesPerSecond = 512 << 10
     /// The maximum size of one WebSocket message, which can consist of several frames. A larger message closes the
     /// connection with code 1009.
@@ -25,13 +25,14 @@ package struct HTTPServerLimits: Sendable, Hashable {
     package var framesPerMessage = 1_024
     /// The maximum depth of nested JSON objects and arrays in a message.
     package var jsonDepth = 64
-    /// The maximum number of connections. When that many clients have logged in, only other controllers can still connect,
-    /// and clients get status 503.
+    /// The maximum number of connections. When that many clients have logged in, only other controllers can still
+    /// connect, and clients get status 503.
     package var connections = 16_000
-    /// The server opens this many connections more than `connections`, to send status 503 and to accept other controllers.
+    /// The server opens this many connections more than `connections`, to send status 503 and to accept other
+    /// controllers.
     package static let spareConnections = 8
-    /// The maximum number of unanswered requests of one connection, not counting waits and scans. When this number is reached,
-    /// the server stops reading from the connection.
+    /// The maximum number of unanswered requests of one connection, not counting waits and scans. When this number is
+    /// reached, the server stops reading from the connection.
     package var concurrentRequests = 1_024
     /// The maximum number of waits and scans of one connection; see `RPCCallKind`. The server rejects further ones, and
     /// continues to handle other requests.

@@ -35,7 +35,8 @@ final class RPCDispatcher: Sendable {
 
     /// Starts a message if it is an ordinary request. If `isDraining` is true, rejects it instead.
     ///
-    /// - Parameter isAlone: whether the connection has no other ordinary request in progress. If so, the response does not wait to be sent together with other responses.
+    /// - Parameter isAlone: whether the connection has no other ordinary request in progress. If so, the response does
+    ///   not wait to be sent together with other responses.
     func handle(_ text: ByteBuffer, isDraining: Bool, isAlone: Bool) -> Outcome {
         let bytes = text.readableBytes
         let message: RPCMessage
@@ -97,7 +98,8 @@ final class RPCDispatcher: Sendable {
 
         func respond(_ result: Result<RPCResult, RPCFailure>) {
             var result = result
-            // Encode a value now, on the thread that answers the request. Encoding a long list later would block the event loop.
+            // Encode a value now, on the thread that answers the request. Encoding a long list later would block the
+            // event loop.
             if case .success(.value(let value)) = result {
                 result = .success(.text(RPCResult.value(value.isNull ? [:] : value).text))
             }

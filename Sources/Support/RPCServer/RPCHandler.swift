@@ -8,7 +8,8 @@ import Synchronization
 /// Answers the requests that arrive on one connection. Each connection has its own handler. So a handler can store data
 /// about the client, such as its account.
 package protocol RPCHandler: Sendable {
-    /// Handles one request. Must not block. Requests are handled one at a time and in order, except for scans. Called on the connection's event loop.
+    /// Handles one request. Must not block. Requests are handled one at a time and in order, except for scans. Called
+    /// on the connection's event loop.
     ///
     /// Any thread may send the response with `reply`, immediately or later. Responses may be sent in another order than
     /// their requests.
@@ -16,11 +17,12 @@ package protocol RPCHandler: Sendable {
 
     func kind(of request: RPCRequest) -> RPCCallKind
 
-    /// Answers a plain HTTP request; see `RouteDecision.http`. Called on the connection's event loop, so it must not block. Any
-    /// thread may call `send`, exactly once.
+    /// Answers a plain HTTP request; see `RouteDecision.http`. Called on the connection's event loop, so it must not
+    /// block. Any thread may call `send`, exactly once.
     func respond(to request: HTTPRequest, _ send: @escaping @Sendable (HTTPResponse) -> Void)
 
-    /// Called for each request that is handled after the connection has had a backlog of requests for more than a second.
+    /// Called for each request that is handled after the connection has had a backlog of requests for more than a
+    /// second.
     func requestWasDelayed()
 
     /// Called when the connection was closed, on the connection's event loop.
@@ -37,7 +39,8 @@ extension RPCHandler {
     }
 }
 
-/// How the server schedules a request. Waits and scans have a limit of their own, so that they never delay ordinary requests.
+/// How the server schedules a request. Waits and scans have a limit of their own, so that they never delay ordinary
+/// requests.
 package enum RPCCallKind: Sendable {
     case ordinary
     /// A request that is answered only after an event, for example when a lease is free.
@@ -71,7 +74,8 @@ package struct RPCConnectionInfo: Sendable {
     package var eventLoop: any EventLoop
     /// Closes the connection with WebSocket code 1008 and this reason. Any thread may call it, more than once.
     package var close: @Sendable (_ reason: String) -> Void
-    /// Ends the limits for clients that have not logged in. The connection then belongs to the group, if there is one. Call this on `eventLoop`.
+    /// Ends the limits for clients that have not logged in. The connection then belongs to the group, if there is one.
+    /// Call this on `eventLoop`.
     package var logIn: @Sendable (ConnectionGroup?) -> Void
 
     package init(

@@ -9,9 +9,11 @@ import NIOWebSocket
 /// Receives JSON-RPC requests on a WebSocket and sends the responses. This is the server's end of the connection.
 ///
 /// All state is used only on the channel's event loop. Any thread can provide a response, by adding it to the queue
-/// `ServerConnections.responses`. The event loop empties this queue, and sends the responses of each connection with one flush.
+/// `ServerConnections.responses`. The event loop empties this queue, and sends the responses of each connection with
+/// one flush.
 ///
-/// The session takes the next request from its buffer only if `canHandle` is true, and only in its turn; see `SessionScheduler`.
+/// The session takes the next request from its buffer only if `canHandle` is true, and only in its turn; see
+/// `SessionScheduler`.
 final class RPCSession: ChannelDuplexHandler {
     typealias InboundIn = Never
     typealias OutboundIn = Never
@@ -76,7 +78,8 @@ final class RPCSession: ChannelDuplexHandler {
     private var isScanning = false
     /// Whether the received bytes may contain another message.
     private var hasInput = false
-    /// The time since which the connection has always had waiting requests, in the buffer or in the socket. Nil if there is no backlog.
+    /// The time since which the connection has always had waiting requests, in the buffer or in the socket. Nil if
+    /// there is no backlog.
     private var backlogStart: NIODeadline?
     /// Responses that are not encoded yet, because the client has not read the earlier ones.
     private var responses = Deque<Response>()
@@ -151,7 +154,8 @@ final class RPCSession: ChannelDuplexHandler {
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
-        // After a pause, assume that the backlog has ended. The previous read may have emptied the socket although it filled the buffer.
+        // After a pause, assume that the backlog has ended. The previous read may have emptied the socket although it
+        // filled the buffer.
         if !self.hasInput, NIODeadline.now() - self.lastReceived > .milliseconds(500) { self.backlogStart = nil }
         self.lastReceived = .now()
         self.isPingSent = false
@@ -320,7 +324,8 @@ final class RPCSession: ChannelDuplexHandler {
     private func checkMemory() {
         guard let channel = self.context?.channel else { return }
         var unsent: Int { (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0 }
-        // A parsed request needs several times the memory of its text. For ordinary requests, the handler limits this additional memory.
+        // A parsed request needs several times the memory of its text. For ordinary requests, the handler limits this
+        // additional memory.
         var requests: Int { self.socket.bufferedBytes + self.ordinary.bytes + 8 * self.waitsAndScans.bytes }
         guard !self.limiter.setMemory(unsent + requests + self.responseBytes) else { return }
         self.server.warn(

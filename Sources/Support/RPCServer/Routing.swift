@@ -26,7 +26,8 @@ package enum RouteDecision: Sendable {
     /// Upgrade the connection to a WebSocket for JSON-RPC. The closure creates the handler that answers the requests.
     /// It is called on the connection's event loop.
     case rpc(@Sendable (RPCConnectionInfo) -> any RPCHandler)
-    /// Pass the request to `RPCHandler.respond`. The closure creates the handler for the first such request of a connection.
+    /// Pass the request to `RPCHandler.respond`. The closure creates the handler for the first such request of a
+    /// connection.
     case http(@Sendable (RPCConnectionInfo) -> any RPCHandler)
     /// Upgrade the connection to another protocol. The new protocol's handlers then receive the raw bytes, and the
     /// server does not manage or close the connection any more. Clients without a certificate are rejected with status

@@ -3,7 +3,8 @@ import HoldfastFairness
 import NIOCore
 import Synchronization
 
-/// An account whose clients have logged in. Its connections share one turn on each event loop, and a limit for their memory. Thread-safe.
+/// An account whose clients have logged in. Its connections share one turn on each event loop, and a limit for their
+/// memory. Thread-safe.
 package final class ConnectionGroup: Sendable {
     let id: UInt64
     private let memoryLimit: Int
@@ -21,8 +22,8 @@ package final class ConnectionGroup: Sendable {
     func addMemory(_ bytes: Int) -> Bool { self.memory.add(bytes, ordering: .relaxed).newValue <= self.memoryLimit }
 }
 
-/// Shares the time of one event loop among the sessions that have received requests. Accounts take turns, and so do the sessions of each
-/// account. Use it only on that event loop.
+/// Shares the time of one event loop among the sessions that have received requests. Accounts take turns, and so do the
+/// sessions of each account. Use it only on that event loop.
 final class SessionScheduler {
     private static let turn = TimeAmount.microseconds(250)
     /// After this time, the event loop reads its sockets again, so that it notices the requests of other clients.
@@ -38,14 +39,16 @@ final class SessionScheduler {
 
     init(eventLoop: any EventLoop) { self.eventLoop = eventLoop }
 
-    /// Gives the session one turn, unless it already waits for one. Clients that have not logged in count as one account.
+    /// Gives the session one turn, unless it already waits for one. Clients that have not logged in count as one
+    /// account.
     func schedule(_ session: RPCSession, id: UInt64, group: ConnectionGroup?) {
         guard self.sessions.updateValue((session, group?.id ?? .max), forKey: Int(id)) == nil else { return }
         self.queue.insert(Int(id), account: group?.id ?? .max)
         self.runSoon()
     }
 
-    /// Calls `close` after the waiting requests have had a turn. Closing thousands of sockets in a row would delay them.
+    /// Calls `close` after the waiting requests have had a turn. Closing thousands of sockets in a row would delay
+    /// them.
     func scheduleClose(_ close: @escaping () -> Void) {
         self.pendingCloses.append(close)
         self.runSoon()
@@ -74,7 +77,9 @@ final class SessionScheduler {
         }
     }
 
-    /// Calls `run` after `count` short timers in a row, so that the event loop can read its sockets first. An event loop reads only when no task is ready. One timer is not enough, because it can expire during the tasks that the requests have caused.
+    /// Calls `run` after `count` short timers in a row, so that the event loop can read its sockets first. An event
+    /// loop reads only when no task is ready. One timer is not enough, because it can expire during the tasks that the
+    /// requests have caused.
     private func run(afterTimers count: Int) {
         guard count > 0 else { return self.run() }
         self.eventLoop.assumeIsolated().scheduleTask(in: .microseconds(10)) { self.run(afterTimers: count - 1) }

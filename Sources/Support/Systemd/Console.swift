@@ -28,7 +28,8 @@ package final class Console: Sendable {
     private struct Memory {
         var lastNumber = 0
         var unfinished: [OutputSource: Batch] = [:]
-        /// Each program has its own limit, so that it cannot displace the lines of others. The key nil stands for the agent.
+        /// Each program has its own limit, so that it cannot displace the lines of others. The key nil stands for the
+        /// agent.
         var recent: [String?: (batches: ArraySlice<Batch>, size: Int)] = [:]
     }
 
@@ -77,7 +78,8 @@ package final class Console: Sendable {
         }
     }
 
-    /// Remembers an unfinished line, whose secrets are already hidden, or forgets it if `line` is empty. Returns nil unless a terminal must show it.
+    /// Remembers an unfinished line, whose secrets are already hidden, or forgets it if `line` is empty. Returns nil
+    /// unless a terminal must show it.
     func format(unfinished line: [UInt8], from source: OutputSource, at time: Date = Date()) -> Output? {
         self.memory.withLock { memory in
             memory.lastNumber += 1

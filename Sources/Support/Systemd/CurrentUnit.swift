@@ -4,7 +4,8 @@ internal import HoldfastCSystemd
 
 /// The systemd unit in which this process runs. Can be used from any thread.
 public enum CurrentUnit {
-    /// The name of the unit, such as `web@1.service`, or `nil` without systemd. Commands in a terminal run in a `.scope` unit.
+    /// The name of the unit, such as `web@1.service`, or `nil` without systemd. Commands in a terminal run in a
+    /// `.scope` unit.
     public static var name: String? {
         var name: UnsafeMutablePointer<CChar>?
         defer { free(name) }
@@ -16,7 +17,8 @@ public enum CurrentUnit {
 
     /// Returns a credential from `LoadCredential=` or `SetCredential=`.
     ///
-    /// systemd copies credentials to memory when it starts the service, at most 1 MiB. A reload does not renew them, so restart the service after a credential has changed.
+    /// systemd copies credentials to memory when it starts the service, at most 1 MiB. A reload does not renew them, so
+    /// restart the service after a credential has changed.
     ///
     /// - Throws: `SystemdError` if the unit has no such credential.
     public static func credential(_ name: String) throws(SystemdError) -> [UInt8] {

@@ -11,7 +11,8 @@ public struct JournalEntry: Sendable, Hashable {
     public var cursor: String
     /// When the journal received the entry.
     public var time: Date
-    /// The values of each field, cut to 64 KiB. A field can be repeated. Its values are a set, because the journal keeps neither their order nor duplicates.
+    /// The values of each field, cut to 64 KiB. A field can be repeated. Its values are a set, because the journal
+    /// keeps neither their order nor duplicates.
     public var fields: [String: Set<String>]
 
     /// The value of a field such as `MESSAGE`, or the smallest value if there are several.
@@ -25,7 +26,8 @@ public struct JournalEntry: Sendable, Hashable {
 /// try await query.read(follow: true) { print($0["MESSAGE"] ?? "") }
 /// ```
 ///
-/// Entries that the user may not read are omitted without an error. Members of the group `systemd-journal` can read all.
+/// Entries that the user may not read are omitted without an error. Members of the group `systemd-journal` can read
+/// all.
 public struct JournalQuery: Sendable, Hashable {
     /// The first entry to read.
     public enum Start: Sendable, Hashable {
@@ -33,7 +35,8 @@ public struct JournalQuery: Sendable, Hashable {
         case beginning
         /// The next entry that will be written.
         ///
-        /// From systemd 254 on, a reader at the end of the journal finds new entries only after it has moved back by one entry. The query takes this step for you.
+        /// From systemd 254 on, a reader at the end of the journal finds new entries only after it has moved back by
+        /// one entry. The query takes this step for you.
         case end
         /// The first entry at or after this time.
         case time(Date)
@@ -45,13 +48,15 @@ public struct JournalQuery: Sendable, Hashable {
     private let start: Start
     private var isNewestFirst = false
 
-    /// Creates a query for the entries that have all the fields of at least one alternative. If `alternatives` is empty, the query selects all entries.
+    /// Creates a query for the entries that have all the fields of at least one alternative. If `alternatives` is
+    /// empty, the query selects all entries.
     public init(matching alternatives: [[String: String]] = [], from start: Start = .beginning) {
         self.alternatives = alternatives.contains([:]) ? [] : alternatives
         self.start = start
     }
 
-    /// Calls `body` with each entry, oldest first. With `follow`, then waits for new entries until the task is cancelled.
+    /// Calls `body` with each entry, oldest first. With `follow`, then waits for new entries until the task is
+    /// cancelled.
     ///
     /// `body` runs on a separate thread, and may block it.
     ///
@@ -127,8 +132,8 @@ public struct JournalQuery: Sendable, Hashable {
         switch self.start {
         case .beginning: break
         case .end:
-            // From systemd 254 on, a reader finds new entries only if it has first moved back to the last one. Do this before
-            // adding the fields, because no entry may match them yet.
+            // From systemd 254 on, a reader finds new entries only if it has first moved back to the last one. Do this
+            // before adding the fields, because no entry may match them yet.
             try check(holdfast_sd_journal_seek_tail(journal))
             if try check(holdfast_sd_journal_previous(journal)) == 0 {
                 try check(holdfast_sd_journal_seek_head(journal))

@@ -18,7 +18,8 @@ public struct LogLine: Sendable {
     /// Set if an external program has written the line.
     var output: ProgramLine?
 
-    /// Returns the journal fields for a line of a program. The entry looks as if systemd had run the program. The command `logs` finds the entry by the field `AGENT`.
+    /// Returns the journal fields for a line of a program. The entry looks as if systemd had run the program. The
+    /// command `logs` finds the entry by the field `AGENT`.
     func journalFields(of output: ProgramLine, agent: String) -> [[UInt8]] {
         let worker = self.metadata["manifold"] ?? agent
         let fields = [
@@ -58,7 +59,8 @@ public struct LogLine: Sendable {
     }
 }
 
-/// Escapes all control characters except line feeds and tabs. `journalctl` shows a field with such characters as binary data.
+/// Escapes all control characters except line feeds and tabs. `journalctl` shows a field with such characters as binary
+/// data.
 private func printable(_ text: String) -> String {
     text.unicodeScalars.reduce(into: "") { result, scalar in
         let isControl = scalar.properties.generalCategory == .control && scalar != "\n" && scalar != "\t"

@@ -13,9 +13,13 @@ import Synchronization
 /// defer { sink.flush() }
 /// ```
 ///
-/// Logging never blocks the caller. A separate thread writes the lines, because a write blocks while journald does not read or a pipe is full. At most 8,192 lines with 8 MiB of text are queued. Further lines are dropped, and so are lines that cannot be written. As soon as the log accepts lines again, a warning with the metadata `event=lines-dropped` reports their number.
+/// Logging never blocks the caller. A separate thread writes the lines, because a write blocks while journald does not
+/// read or a pipe is full. At most 8,192 lines with 8 MiB of text are queued. Further lines are dropped, and so are
+/// lines that cannot be written. As soon as the log accepts lines again, a warning with the metadata
+/// `event=lines-dropped` reports their number.
 ///
-/// The sink escapes control characters other than line feeds and tabs in messages and metadata. `journalctl` would otherwise show a message with an escape code or a carriage return as binary data.
+/// The sink escapes control characters other than line feeds and tabs in messages and metadata. `journalctl` would
+/// otherwise show a message with an escape code or a carriage return as binary data.
 ///
 /// The output of external programs has a separate limit of the same size, so it never displaces other lines.
 public final class LogSink: Sendable {
@@ -23,7 +27,8 @@ public final class LogSink: Sendable {
     public enum Destination: Sendable, Hashable {
         /// The systemd journal. Lines that cannot be sent there are written to standard error.
         ///
-        /// libsystemd reports success even if the journal's socket does not exist. So the sink checks for the socket, and uses standard error if it is missing.
+        /// libsystemd reports success even if the journal's socket does not exist. So the sink checks for the socket,
+        /// and uses standard error if it is missing.
         case journal
         /// The standard error of this process.
         case standardError
@@ -55,8 +60,8 @@ public final class LogSink: Sendable {
 
     /// Creates a sink for the program `identifier`.
     ///
-    /// - Parameter prepareForJournal: can change each line before it is sent to the journal, for example to add the metadata
-    ///   `message-id`. It runs on the sink's thread.
+    /// - Parameter prepareForJournal: can change each line before it is sent to the journal, for example to add the
+    ///   metadata `message-id`. It runs on the sink's thread.
     public init(
         identifier: String,
         destination: Destination,
@@ -105,7 +110,8 @@ public final class LogSink: Sendable {
 
     func write(_ line: LogLine) {
         let size = max(line.metadata.values.reduce(line.message.utf8.count) { $0 + $1.utf8.count }, 1_024)
-        // An empty queue accepts a line of any size. So a line is dropped only while another line is queued, and the drop is reported after that line has been written.
+        // An empty queue accepts a line of any size. So a line is dropped only while another line is queued, and the
+        // drop is reported after that line has been written.
         let queuedBytes = line.output == nil ? self.queuedOwnBytes : self.queuedOutputBytes
         let fits = queuedBytes.withLock { bytes in
             guard bytes == 0 || bytes + size <= 8 << 20 else { return false }
@@ -160,7 +166,8 @@ public final class LogSink: Sendable {
         return self.write(formatted, to: self.streamOf(output.source))
     }
 
-    /// Returns the stream for a program's output. If both streams have the same destination, all output uses standard error, so that it stays in order.
+    /// Returns the stream for a program's output. If both streams have the same destination, all output uses standard
+    /// error, so that it stays in order.
     private func streamOf(_ source: OutputSource) -> StandardStream { self.hasOneDestination ? .errors : source.stream }
 
     /// Returns whether all bytes were written.
@@ -220,7 +227,8 @@ private func sendToJournal(_ fields: [[UInt8]]) -> Bool {
 }
 
 extension LogSink: ProgramConsole {
-    /// The limit for queued output, in bytes. Running programs have to wait long before the backlog is this large. Only the last lines of very many ended programs can reach the limit.
+    /// The limit for queued output, in bytes. Running programs have to wait long before the backlog is this large. Only
+    /// the last lines of very many ended programs can reach the limit.
     private static let largestBacklog = 64 << 20
     /// A stalled reader of standard output must not delay the agent's log on standard error.
     private static let outputQueue = DispatchQueue(label: "holdfast.output")

@@ -1,7 +1,8 @@
 import Glibc
 internal import HoldfastCSystemd
 
-/// A file descriptor that systemd has passed to this process, from a socket unit or from the service's store. See `sd_listen_fds(3)`.
+/// A file descriptor that systemd has passed to this process, from a socket unit or from the service's store. See
+/// `sd_listen_fds(3)`.
 public struct PassedDescriptor: Sendable, Hashable {
     /// The file descriptor. Child processes do not inherit it.
     public let descriptor: Int32
@@ -15,7 +16,8 @@ public struct PassedDescriptor: Sendable, Hashable {
 
     /// Returns the descriptors with this name.
     ///
-    /// systemd 252 to 257 pass stored descriptors newest first. So find a descriptor by its name, and not by its position in `all`.
+    /// systemd 252 to 257 pass stored descriptors newest first. So find a descriptor by its name, and not by its
+    /// position in `all`.
     public static func named(_ name: String) -> [PassedDescriptor] { self.all.filter { $0.name == name } }
 
     /// All passed descriptors. Empty if the process was started without any. Can be used from any thread.

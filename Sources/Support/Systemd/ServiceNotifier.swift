@@ -2,7 +2,8 @@ import Glibc
 internal import HoldfastCSystemd
 import Synchronization
 
-/// Reports the state of this process to systemd with `sd_notify(3)`. Does nothing if the environment variable `NOTIFY_SOCKET` is not set. systemd sets this variable for services of type `notify`.
+/// Reports the state of this process to systemd with `sd_notify(3)`. Does nothing if the environment variable
+/// `NOTIFY_SOCKET` is not set. systemd sets this variable for services of type `notify`.
 ///
 /// ```swift
 /// ServiceNotifier().notify(.ready, .status("listening"))
@@ -10,28 +11,34 @@ import Synchronization
 ///
 /// Can be used from any thread, because each call sends one datagram.
 ///
-/// The product `HoldfastSystemd` connects any Swift service to systemd and the journal. An agent uses it automatically. Its other main types are:
+/// The product `HoldfastSystemd` connects any Swift service to systemd and the journal. An agent uses it automatically.
+/// Its other main types are:
 ///
 /// - `PassedDescriptor`: finds the sockets of a socket unit and stored descriptors by name.
 /// - `CurrentUnit`: returns the name of the unit and its credentials.
 /// - `LogSink` and `ServiceLogHandler`: a backend for swift-log that never blocks its caller.
 /// - `JournalQuery`: reads and follows the journal.
 ///
-/// To build the product, install `libsystemd-dev`. Your package can depend on Holdfast with `traits: []`. `Tests/Support/SystemdProcess/main.swift` is a small program that uses the whole product.
+/// To build the product, install `libsystemd-dev`. Your package can depend on Holdfast with `traits: []`.
+/// `Tests/Support/SystemdProcess/main.swift` is a small program that uses the whole product.
 ///
-/// `SystemdLibraryTests` checks the behaviour of systemd that these types describe. `make test ONLY=debian` runs these tests with systemd 252, 254, 257 and that of Debian unstable.
+/// `SystemdLibraryTests` checks the behaviour of systemd that these types describe. `make test ONLY=debian` runs these
+/// tests with systemd 252, 254, 257 and that of Debian unstable.
 public struct ServiceNotifier: Sendable {
     /// One piece of information for systemd.
     public enum State: Sendable, Hashable {
         /// The service has started. Services that depend on it may start now.
         case ready
-        /// The service has begun to stop. This starts the stop time-out: systemd ends the service if it still runs after `TimeoutStopSec=`. So send this state only if the process will exit.
+        /// The service has begun to stop. This starts the stop time-out: systemd ends the service if it still runs
+        /// after `TimeoutStopSec=`. So send this state only if the process will exit.
         case stopping
         /// The service works. Send this more often than `watchdogTimeout`.
         case watchdog
-        /// The current start, reload or stop may take this much longer, counted from now. A longer time-out also postpones the watchdog, so extend it in small steps.
+        /// The current start, reload or stop may take this much longer, counted from now. A longer time-out also
+        /// postpones the watchdog, so extend it in small steps.
         case extendTimeout(Duration)
-        /// A line of text that `systemctl status` shows. The text is cut to about 2,000 bytes, because systemd drops a whole message of more than 4,096 bytes, including a `ready` in that message.
+        /// A line of text that `systemctl status` shows. The text is cut to about 2,000 bytes, because systemd drops a
+        /// whole message of more than 4,096 bytes, including a `ready` in that message.
         case status(String)
 
         var assignment: String {
@@ -72,11 +79,14 @@ public struct ServiceNotifier: Sendable {
     /// Sends the message of another process unchanged.
     package func forward(_ message: String) { holdfast_sd_notify(0, message) }
 
-    /// Blocks until systemd has processed all earlier messages, but at most for five seconds. Returns whether systemd has processed them.
+    /// Blocks until systemd has processed all earlier messages, but at most for five seconds. Returns whether systemd
+    /// has processed them.
     ///
-    /// Call this if a child process exits right after a message. systemd can otherwise no longer find the unit of the sender.
+    /// Call this if a child process exits right after a message. systemd can otherwise no longer find the unit of the
+    /// sender.
     ///
-    /// This method sends `BARRIER=1` in a separate message, because systemd ignores `READY=1` in a message that contains `BARRIER=1`.
+    /// This method sends `BARRIER=1` in a separate message, because systemd ignores `READY=1` in a message that
+    /// contains `BARRIER=1`.
     @discardableResult
     public func flush() -> Bool { holdfast_sd_notify_barrier(0, 5_000_000) > 0 }
 
@@ -115,7 +125,8 @@ public struct ServiceNotifier: Sendable {
 
     /// Runs `reload`, and reports its beginning and its end, as a unit with `Type=notify-reload` requires.
     ///
-    /// A reload ends only with `READY=1`, so this method sends that message even if `reload` throws an error. Nothing is reported before the service is ready, because `READY=1` would then also end the start.
+    /// A reload ends only with `READY=1`, so this method sends that message even if `reload` throws an error. Nothing
+    /// is reported before the service is ready, because `READY=1` would then also end the start.
     ///
     /// - Throws: the error of `reload`.
     public func reloading<Failure>(_ reload: () async throws(Failure) -> Void) async throws(Failure) {
@@ -129,7 +140,8 @@ public struct ServiceNotifier: Sendable {
         try await reload()
     }
 
-    /// How long systemd waits for `State.watchdog` before it ends the service, or `nil` if the unit has no `WatchdogSec=`.
+    /// How long systemd waits for `State.watchdog` before it ends the service, or `nil` if the unit has no
+    /// `WatchdogSec=`.
     public var watchdogTimeout: Duration? {
         var microseconds: UInt64 = 0
         return holdfast_sd_watchdog_enabled(0, &microseconds) > 0 ? .microseconds(microseconds) : nil

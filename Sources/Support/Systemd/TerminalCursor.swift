@@ -1,6 +1,7 @@
 import HoldfastUtilities
 
-/// Stores the unfinished line at the bottom of a terminal. The program that wrote the line can then continue it, and other output begins on a new line.
+/// Stores the unfinished line at the bottom of a terminal. The program that wrote the line can then continue it, and
+/// other output begins on a new line.
 struct TerminalCursor {
     /// Whether the terminal can erase a line.
     let canRedraw: Bool
@@ -10,7 +11,8 @@ struct TerminalCursor {
 
     init(canRedraw: Bool, lineEnd: [UInt8]) { (self.canRedraw, self.lineEnd) = (canRedraw, lineEnd) }
 
-    /// Returns the bytes to write so that the terminal shows `output`. Output that does not end with a line feed must be a single line.
+    /// Returns the bytes to write so that the terminal shows `output`. Output that does not end with a line feed must
+    /// be a single line.
     mutating func bytes(toShow output: Console.Output) -> [UInt8] {
         let text = output.bytes.dropFirst(output.prefixLength)
         let previous = self.unfinished.take()

@@ -1,8 +1,12 @@
 /// A limit for the number of requests in flight that keeps their queues short, whatever the distance to the server is.
 ///
-/// While the limit is in use and answers are prompt, the limit doubles with each round trip. When answers are late, the limit shrinks equally quickly. An answer is late if it takes clearly longer than the fastest recent answer. This is delay-based congestion control, as in LEDBAT (RFC 6817).
+/// While the limit is in use and answers are prompt, the limit doubles with each round trip. When answers are late, the
+/// limit shrinks equally quickly. An answer is late if it takes clearly longer than the fastest recent answer. This is
+/// delay-based congestion control, as in LEDBAT (RFC 6817).
 package struct AdaptiveWindow: Sendable {
-    /// The fastest answer is forgotten after one or two of these periods, because the network can change. A period ends only after the limit has been at its minimum. Otherwise the measured round trip would include the time in the queue that this window causes, and the queue would grow with each period.
+    /// The fastest answer is forgotten after one or two of these periods, because the network can change. A period ends
+    /// only after the limit has been at its minimum. Otherwise the measured round trip would include the time in the
+    /// queue that this window causes, and the queue would grow with each period.
     private static let period = Duration.seconds(5)
     /// How long a request may wait behind others.
     private static let queueTime = Duration.milliseconds(40)

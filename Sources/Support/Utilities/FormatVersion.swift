@@ -1,5 +1,6 @@
-/// The versions of the binary formats that controllers store on disk or send to each other. Data in each of these formats
-/// contains a byte for its version. A few other formats have their own versions, for example the tables of the Raft log.
+/// The versions of the binary formats that controllers store on disk or send to each other. Data in each of these
+/// formats contains a byte for its version. A few other formats have their own versions, for example the tables of the
+/// Raft log.
 ///
 /// During an upgrade, controllers of two successive releases work in one cluster, and the disks contain data from the
 /// older one. So a format changes in two releases:
@@ -7,7 +8,8 @@
 /// 1. The first release can read the new version, but still writes the old one.
 /// 2. The second release writes the new version, and can still read the old one.
 ///
-/// `StoredFormatTests` reads stored log entries and snapshots. Keep these bytes when you change a format, and add bytes of the new version.
+/// `StoredFormatTests` reads stored log entries and snapshots. Keep these bytes when you change a format, and add bytes
+/// of the new version.
 package enum FormatVersion {
     /// Lease operations in the payload of a Raft log entry.
     package static let logEntry: UInt8 = 9

@@ -1,12 +1,13 @@
 /// The secrets of this process, which logs, errors and reports must not show. Thread-safe.
 package enum KnownSecrets {
     package static let placeholder = "<secret>"
-    /// The length of the shortest secret that is hidden. Shorter texts also occur in ordinary words and numbers, where a placeholder would reveal the secret.
+    /// The length of the shortest secret that is hidden. Shorter texts also occur in ordinary words and numbers, where
+    /// a placeholder would reveal the secret.
     private static let shortest = 6
     private static let finder = Locked<SecretFinder?>(nil)
 
-    /// Adds each line of a secret, because the output of programs is logged line by line. Also adds the forms that it has in
-    /// the description of a structure and in a URL.
+    /// Adds each line of a secret, because the output of programs is logged line by line. Also adds the forms that it
+    /// has in the description of a structure and in a URL.
     package static func add(_ secret: String) {
         let lines = secret.split(whereSeparator: \.isNewline).map(String.init).filter { $0.count >= Self.shortest }
         let forms = lines.flatMap { [$0, String($0.debugDescription.dropFirst().dropLast()), Self.percentEncoded($0)] }
@@ -38,7 +39,8 @@ package enum KnownSecrets {
         Self.finder.withLock { $0 }?.hide(in: bytes) ?? bytes
     }
 
-    /// Returns how many of these bytes can be shown now. The remaining bytes could be the beginning of a secret that later bytes complete.
+    /// Returns how many of these bytes can be shown now. The remaining bytes could be the beginning of a secret that
+    /// later bytes complete.
     package static func safeLength(of bytes: [UInt8]) -> Int {
         Self.finder.withLock { $0 }?.safeLength(of: bytes) ?? bytes.count
     }

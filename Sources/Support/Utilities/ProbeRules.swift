@@ -1,6 +1,7 @@
 /// The schedule of probes, which workers, program files and `lease run` share.
 ///
-/// A probe receives its time limit, and returns nil if it succeeds, or else its problem. The functions throw if the task is cancelled.
+/// A probe receives its time limit, and returns nil if it succeeds, or else its problem. The functions throw if the
+/// task is cancelled.
 package enum ProbeRules {
     // The defaults for external programs.
     package static let defaultInterval = Duration.seconds(2)
@@ -26,7 +27,8 @@ package enum ProbeRules {
         }
     }
 
-    /// Repeats the probe of a ready service until it has failed too often in a row, and returns the reason. The time limit is the interval.
+    /// Repeats the probe of a ready service until it has failed too often in a row, and returns the reason. The time
+    /// limit is the interval.
     package static func waitUntilStuck(
         every interval: Duration,
         failures: Int = Self.failureLimit,

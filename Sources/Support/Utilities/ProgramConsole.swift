@@ -17,7 +17,8 @@ package struct OutputSource: Hashable, Sendable {
     }
 }
 
-/// The standard streams of an agent and its memory of recent lines, as its programs use them. Thread-safe, and no method blocks.
+/// The standard streams of an agent and its memory of recent lines, as its programs use them. Thread-safe, and no
+/// method blocks.
 package protocol ProgramConsole: Sendable {
     /// Whether whole lines must go to the journal instead of `write`.
     var usesJournal: Bool { get }
@@ -30,7 +31,8 @@ package protocol ProgramConsole: Sendable {
     func align(_ names: [String])
     /// Queues whole lines, including their line feeds.
     func write(_ lines: [UInt8], from source: OutputSource)
-    /// Shows the beginning of a line in a terminal and to the command `logs`, until the next call for this source replaces it.
+    /// Shows the beginning of a line in a terminal and to the command `logs`, until the next call for this source
+    /// replaces it.
     func showUnfinished(_ line: [UInt8], from source: OutputSource)
     /// How many bytes of programs are queued.
     func backlog(of stream: StandardStream) -> Int
@@ -40,7 +42,8 @@ package protocol ProgramConsole: Sendable {
 package let programConsole = Locked<(any ProgramConsole)?>(nil)
 
 extension ArraySlice<UInt8> {
-    /// Returns what remains of this line on a terminal, without the sequences that would move the cursor or clear the screen; see ECMA-48.
+    /// Returns what remains of this line on a terminal, without the sequences that would move the cursor or clear the
+    /// screen; see ECMA-48.
     package func visibleText(keepingColours: Bool) -> [UInt8] {
         let (escape, bell): (UInt8, UInt8) = (0x1B, 0x07)
         var (text, rest, isAtStart) = ([UInt8](), self, false)

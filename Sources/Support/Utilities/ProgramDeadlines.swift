@@ -14,7 +14,8 @@ package struct ProgramDeadlines: Codable, Hashable, Sendable {
         self.init(stop: stop, kill: kill)
     }
 
-    /// Calls `send` after each change of one of the leases, until the task is cancelled. `send` must read and send the current deadlines.
+    /// Calls `send` after each change of one of the leases, until the task is cancelled. `send` must read and send the
+    /// current deadlines.
     package static func follow(_ changes: [AsyncStream<Void>], send: @escaping @Sendable () -> Void) async {
         // Without this lock, older deadlines could be sent after newer ones.
         let lock = Locked(())
@@ -24,5 +25,6 @@ package struct ProgramDeadlines: Codable, Hashable, Sendable {
     }
 }
 
-/// The environment variable with the tokens under which a program runs. A nested `lease run` must not wait for their leases.
+/// The environment variable with the tokens under which a program runs. A nested `lease run` must not wait for their
+/// leases.
 package let outerTokensVariable = "HOLDFAST_OUTER_TOKENS"

@@ -1,4 +1,5 @@
-/// A line of an external program's output. It is attached to a log event, so that the journal can get the line unchanged.
+/// A line of an external program's output. It is attached to a log event, so that the journal can get the line
+/// unchanged.
 ///
 /// Other log handlers see only its description, which is the process id.
 package struct ProgramLine: Sendable, CustomStringConvertible {
@@ -10,7 +11,8 @@ package struct ProgramLine: Sendable, CustomStringConvertible {
     package let priority: Int?
     package let source: OutputSource
 
-    /// Removes the prefix of sd-daemon(3) and the trailing white space, as journald does. Returns nil if nothing is left.
+    /// Removes the prefix of sd-daemon(3) and the trailing white space, as journald does. Returns nil if nothing is
+    /// left.
     package init?(_ line: [UInt8], from source: OutputSource) {
         var rest = line[...]
         if let last = line.lastIndex(where: { !" \t\r".utf8.contains($0) }) { rest = line[...last] }

@@ -1,4 +1,5 @@
-/// How a service competes for its lease. The options of `lease run` and the keys of program files both create this value.
+/// How a service competes for its lease. The options of `lease run` and the keys of program files both create this
+/// value.
 package struct ServiceLease: Sendable {
     package static let defaultDuration = Duration.seconds(30)
     package static let durations = Duration.seconds(2)...Duration.seconds(86_400)

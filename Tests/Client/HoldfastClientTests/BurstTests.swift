@@ -130,7 +130,8 @@ struct BurstTests {
 }
 
 extension LeaseHolding {
-    /// Lets time pass until the next attempt. If `amidResults` is true, other leases of the client get results all the time.
+    /// Lets time pass until the next attempt. If `amidResults` is true, other leases of the client get results all the
+    /// time.
     fileprivate mutating func nextAttempt(amidResults: Bool = false) throws -> Attempt {
         while true {
             let now = try #require(self.deadline)

@@ -6,7 +6,8 @@ import Testing
 @testable import HoldfastLogStore
 
 @Suite struct LostDataTests {
-    /// The files of an open log as they would be after the process was killed, and the state that the log had acknowledged. The keys are the suffixes of the file names.
+    /// The files of an open log as they would be after the process was killed, and the state that the log had
+    /// acknowledged. The keys are the suffixes of the file names.
     private struct Image {
         var files: [String: [UInt8]] = [:]
         let state: DurableState

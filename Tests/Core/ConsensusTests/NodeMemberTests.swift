@@ -3,7 +3,8 @@ import HoldfastSimulator
 import Testing
 
 extension NodeTestCluster {
-    /// Requests a change from a node, and repeats the request once if the node is busy. Returns why the change has failed, or `nil` after a success.
+    /// Requests a change from a node, and repeats the request once if the node is busy. Returns why the change has
+    /// failed, or `nil` after a success.
     @discardableResult
     fileprivate func change(_ kind: MemberChange.Kind, on id: Int) -> MemberChangeFailure? {
         var failure: MemberChangeFailure?

@@ -1,9 +1,11 @@
 import FoundationEssentials
 import Testing
 
-/// Runs the files in `Scenarios`. A heading begins a scenario, and `>` a command; see `Scenario`. The indented lines are the expected output.
+/// Runs the files in `Scenarios`. A heading begins a scenario, and `>` a command; see `Scenario`. The indented lines
+/// are the expected output.
 ///
-/// With `HOLDFAST_REWRITE=1`, the test writes the actual output into the files, so that you can review it with `git diff`.
+/// With `HOLDFAST_REWRITE=1`, the test writes the actual output into the files, so that you can review it with
+/// `git diff`.
 @Test(
     "guarantees 3 and 5: flow control behaves as the scenarios describe",
     arguments: ["admission", "outbox", "retries"]

@@ -37,7 +37,8 @@ struct LeaderModel {
 
     struct Request: QueuedPayload {
         var operationClass: OperationClass
-        /// For an extension, the index of its lease. For a claim, the index of its account. For a critical operation, 0.
+        /// For an extension, the index of its lease. For a claim, the index of its account. For a critical
+        /// operation, 0.
         var number: Int
         var sentAt: Int
         var isCancelled: Bool { false }
@@ -71,8 +72,8 @@ struct LeaderModel {
     /// leases.
     private var renewals: [Int: [Int]] = [:]
     private var inFlight: (doneAt: Int, requests: [Request], durationPercent: Int)?
-    /// How many claims are due, for each account. At 100 claims per second, this grows by 0.1 per millisecond on average.
-    /// When it reaches 1, a claim is sent.
+    /// How many claims are due, for each account. At 100 claims per second, this grows by 0.1 per millisecond on
+    /// average. When it reaches 1, a claim is sent.
     private var unsentClaims = [0.0, 0.0]
     private var unsentCritical = 0.0
     private var keptLeases = Int.max

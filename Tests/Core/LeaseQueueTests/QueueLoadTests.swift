@@ -126,8 +126,8 @@ import Testing
         }
         print("recovered after \(seconds) s")
         #expect(seconds <= 1, "seed \(seed)")
-        // After the overload, many holders still extend their leases at about the same time. With a few seeds, some extensions
-        // are rejected during these peaks.
+        // After the overload, many holders still extend their leases at about the same time. With a few seeds, some
+        // extensions are rejected during these peaks.
         let results = model.run(seconds: 10)
         #expect(results.rejected * 20 < results.served, "seed \(seed)")
     }

@@ -64,7 +64,8 @@ import Testing
             WorkerContext.current?.waits(for: "a flag", onPurpose: true)
             try await gracefulShutdown()
         }
-        // The time limit of `late` is the longer one. So when `late` has failed, the engine has handled all earlier timers.
+        // The time limit of `late` is the longer one. So when `late` has failed, the engine has handled all earlier
+        // timers.
         let late = Manifold("late") { IdleWorker() }.readiness(.signalled(within: .seconds(60)))
         let limited = place == .computed ? manifold : manifold.readiness(.signalled(within: .seconds(1)))
         try await withManualEngine([limited, late]) { engine, clock in

@@ -3,9 +3,10 @@ import Testing
 
 @testable import DependencyEngine
 
-/// Tests with random graphs and simulated time. `RandomWorld` checks the order of every stop. Together, they run for the number of seconds in the environment
-/// variable `ENGINE_PROPERTY_SECONDS`, or for 20 seconds if it is not set. Half of the seeds are the same in each run,
-/// and the others are random. If `ENGINE_SEED` is set, each test uses only this seed.
+/// Tests with random graphs and simulated time. `RandomWorld` checks the order of every stop. Together, they run for
+/// the number of seconds in the environment variable `ENGINE_PROPERTY_SECONDS`, or for 20 seconds if it is not set.
+/// Half of the seeds are the same in each run, and the others are random. If `ENGINE_SEED` is set, each test uses only
+/// this seed.
 @Suite(.serialized, .timeLimit(.minutes(60))) struct PropertyTests {
     /// Calls `body` with one seed after another, for a part of the total time. For example, a `share` of 0.4 is 40 % of
     /// the time.

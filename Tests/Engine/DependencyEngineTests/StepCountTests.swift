@@ -4,7 +4,8 @@ import Testing
 @testable import DependencyEngine
 
 #if DEBUG
-    /// Compares the machine's work at two sizes; see `StepCounter`. Each tenant has a database that needs one shared worker, and two users.
+    /// Compares the machine's work at two sizes; see `StepCounter`. Each tenant has a database that needs one shared
+    /// worker, and two users.
     @Suite struct StepCountTests {
         private struct Tenants {
             var machine = EngineMachine(configuration: EngineConfiguration(seed: 1))

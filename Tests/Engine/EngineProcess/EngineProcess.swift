@@ -2,8 +2,8 @@ import DependencyEngine
 import Foundation
 import Logging
 
-/// Runs an engine whose process is difficult to end, or that ends with an error. `ProcessTests` starts this program with
-/// the name of a case, and checks how the process ends.
+/// Runs an engine whose process is difficult to end, or that ends with an error. `ProcessTests` starts this program
+/// with the name of a case, and checks how the process ends.
 @main struct EngineProcess {
     private struct Refused: Error, CustomStringConvertible {
         var description: String { "refused" }

@@ -21,7 +21,8 @@ enum Project {
     }
 }
 
-/// Runs shell scripts with the Debian package, under a real systemd and journald. Each script has its own network and ports.
+/// Runs shell scripts with the Debian package, under a real systemd and journald. Each script has its own network and
+/// ports.
 enum Container {
     /// The package in `HOLDFAST_TEST_PACKAGE`, or a new one with the programs of this build.
     private static let package = Task { () -> URL? in

@@ -487,7 +487,8 @@ extension TestCluster {
             try cluster.start(id)
             try await cluster.waitForVoters([1, 2, 3])
         }
-        // Until a restarted controller has applied its log, it forwards the claim, and the leader rejects the claim with an error about overload.
+        // Until a restarted controller has applied its log, it forwards the claim, and the leader rejects the claim
+        // with an error about overload.
         try await eventually("the refusal names the limit") {
             let result = try await cluster.holdfast("lease", "claim", "more")
             #expect(result.status == 4, "\(result.output)\(result.errors)")

@@ -207,7 +207,8 @@ struct PluginWorkshop {
 
     /// Builds a plugin that contains its own copy of the engine. The agent must reject such a plugin.
     func buildWithOwnEngine(named name: String) async throws {
-        // The build folder can still contain the objects of deleted source files, so ask which ones the program has used.
+        // The build folder can still contain the objects of deleted source files, so ask which ones the program has
+        // used.
         let list = try String(contentsOfFile: "\(Self.build)/holdfastd.product/Objects.LinkFileList", encoding: .utf8)
         let objects = list.split(separator: "\n").filter { $0.contains("/DependencyEngine.build/") }
         try #require(!objects.isEmpty)

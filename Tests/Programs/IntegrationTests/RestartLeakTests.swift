@@ -6,7 +6,8 @@ import HoldfastUtilities
 import ProcessWorkers
 import Testing
 
-/// Each start creates an object to which only its worker refers. If that object stays alive, the worker's memory and descriptors have leaked too.
+/// Each start creates an object to which only its worker refers. If that object stays alive, the worker's memory and
+/// descriptors have leaked too.
 @Suite(.serialized, .timeLimit(.minutes(5))) struct RestartLeakTests {
     enum Kind: CaseIterable { case worker, scoped, job, program, leasedProgram, leadership }
     private enum End: CaseIterable { case bounce, failure, byItself }

@@ -1,7 +1,7 @@
 import Testing
 
-/// Runs services under `lease run` on the hosts `a`, `b` and `c`, which are network namespaces. They serve on `eth0`, and reach
-/// the controller through `eth1`.
+/// Runs services under `lease run` on the hosts `a`, `b` and `c`, which are network namespaces. They serve on `eth0`,
+/// and reach the controller through `eth1`.
 @Suite(.serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct ServiceRecipeTests {
     /// Installs `unit` for all hosts, and runs the script.
     private func run(unit: String, _ script: String) async throws {

@@ -5,8 +5,8 @@ import Testing
 
 /// Runs shell scripts that use `holdfast`, in the directory of a cluster.
 ///
-/// The scripts can use the program `work NAME`. It writes its process id to the file `NAME`, and runs until this file is
-/// removed.
+/// The scripts can use the program `work NAME`. It writes its process id to the file `NAME`, and runs until this file
+/// is removed.
 final class Shell {
     let cluster: TestCluster
     let client: LeaseClient
@@ -38,7 +38,8 @@ final class Shell {
         chmod(self.path(name), 0o755)
     }
 
-    /// Starts a script with the default handling of all signals. Its output and errors are appended to the file `output`.
+    /// Starts a script with the default handling of all signals. Its output and errors are appended to the file
+    /// `output`.
     @discardableResult
     func start(_ script: String, input: Pipe = Pipe()) throws -> Process {
         let process = Process()

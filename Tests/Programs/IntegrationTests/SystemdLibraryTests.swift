@@ -1,8 +1,10 @@
 import Testing
 
-/// Tests the library `Systemd`, and the behaviour of systemd that it depends on. `make test ONLY=debian` does so for several versions.
+/// Tests the library `Systemd`, and the behaviour of systemd that it depends on. `make test ONLY=debian` does so for
+/// several versions.
 @Suite(.serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct SystemdLibraryTests {
-    /// Runs a script that can `start` the program `SystemdProcess` as a service with further settings, and `send` it commands.
+    /// Runs a script that can `start` the program `SystemdProcess` as a service with further settings, and `send` it
+    /// commands.
     private func run(_ script: String) async throws {
         let functions = #"""
             dpkg-deb --extract holdfast.deb /package

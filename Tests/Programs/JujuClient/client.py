@@ -31,7 +31,8 @@ async def main():
     token = await call(model, "Claim")
     await model.disconnect()
 
-    # One client for each controller, so that one of them loses its connection. They learn the other addresses from the controller.
+    # One client for each controller, so that one of them loses its connection. They learn the other addresses from the
+    # controller.
     controllers = [Controller() for _ in configuration["controllers"]]
     for controller, address in zip(controllers, configuration["controllers"]):
         await controller.connect(endpoint=address, **login)

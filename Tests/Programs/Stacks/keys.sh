@@ -1,4 +1,5 @@
-# The service takes its stack as a whole, an essential program delays the start unless it is parked, and a batch is no failure.
+# The service takes its stack as a whole, an essential program delays the start unless it is parked, and a batch is no
+# failure.
 fails 1 systemctl start holdfast-agent
 [ $(show ExecMainStatus holdfast-agent) = 78 ]
 program a 'exec sleep 999'

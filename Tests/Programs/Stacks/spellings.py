@@ -111,7 +111,8 @@ with contextlib.ExitStack() as cleanup:
             for in_terminal in False, True:
                 base = top / f"{supervisor.__name__}-{stop}-in-a-{'terminal' if in_terminal else 'pipe'}"
                 rows = [(base / f"row{number}", row) for number, row in enumerate(TABLE) if stop in row[1]]
-                # `lease run` passes its terminal on, and uv then forwards no SIGINT; see findings/uv-keeps-sigint-in-a-terminal.sh.
+                # `lease run` passes its terminal on, and uv then forwards no SIGINT; see
+                # findings/uv-keeps-sigint-in-a-terminal.sh.
                 if (supervisor, stop, in_terminal) == (under_lease_run, "SIGINT", True): rows = [row for row in rows if "uv run" not in row[1][0]]
                 for folder, _ in rows:
                     folder.mkdir(parents=True)

@@ -1,7 +1,7 @@
 import HoldfastLeases
 
-/// Checks guarantees 1 to 4 of `docs/leases/guarantees.md`. It checks each log entry once, when the first controller applies
-/// the entry.
+/// Checks guarantees 1 to 4 of `docs/leases/guarantees.md`. It checks each log entry once, when the first controller
+/// applies the entry.
 ///
 /// It keeps its own list of leases, with the holder and the end of each lease. It does not predict the results of
 /// operations, but checks whether each result is allowed.
@@ -523,8 +523,8 @@ struct LeaseChecker {
     }
 }
 
-/// Checks that at most one holder acts on each lease at the same time. Several clients can be the same holder. They then
-/// count as one holder.
+/// Checks that at most one holder acts on each lease at the same time. Several clients can be the same holder. They
+/// then count as one holder.
 ///
 /// Each client decides with its own clock how long it acts as the holder.
 struct ActiveHolders {

@@ -92,8 +92,8 @@ struct SimulatedClient {
         var key: LeaseKey
         var until: UInt64
         var token: FencingToken
-        /// The version of the client's session when the cluster confirmed the lease. Nil if the lease has a time limit of
-        /// its own.
+        /// The version of the client's session when the cluster confirmed the lease. Nil if the lease has a time limit
+        /// of its own.
         var sessionVersion: UInt64?
     }
 

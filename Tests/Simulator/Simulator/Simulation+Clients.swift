@@ -158,7 +158,8 @@ extension Simulation {
         )
         try self.leases.hold(key, grant, until: client.clock.time(of: until), now: self.now)
         guard key.isSession else { return }
-        // Extend the time for all leases in the session, unless the client has lost one of them. After such a loss, the client must claim the leases again.
+        // Extend the time for all leases in the session, unless the client has lost one of them. After such a loss, the
+        // client must claim the leases again.
         for (position, lease) in self.clients[index].leases.enumerated() where lease.sessionVersion != nil {
             guard lease.sessionVersion == grant.sessionVersion || self.options.sabotage == .ignoreSessionVersion else {
                 continue

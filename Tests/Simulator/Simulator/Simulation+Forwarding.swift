@@ -3,8 +3,8 @@ import HoldfastFlowControl
 import HoldfastLeases
 import HoldfastUtilities
 
-/// The path of an operation from a client's controller to the leader's queue, and back. In a real controller, the lease manager, the
-/// lease transport and the operation hub connect the same values.
+/// The path of an operation from a client's controller to the leader's queue, and back. In a real controller, the lease
+/// manager, the lease transport and the operation hub connect the same values.
 extension Simulation {
     var uptime: Uptime { .milliseconds(self.now) }
 
@@ -17,7 +17,8 @@ extension Simulation {
         (controller.deliveries, controller.nextDeadline) = (Locked([]), .max)
     }
 
-    /// Handles a request as the API server does. A time limit that seems invalid is checked again after a linearizable read.
+    /// Handles a request as the API server does. A time limit that seems invalid is checked again after a linearizable
+    /// read.
     func request(_ controller: SimulatedController, _ sent: SimulatedController.ClientOperation) throws(Violation) {
         let needsRead = self.seemsInvalid(sent.operation, to: controller)
         if needsRead {
@@ -41,7 +42,8 @@ extension Simulation {
         try self.add(call, to: controller)
     }
 
-    /// Whether the replica is so far behind that it would refuse the time limit of an operation. All clients choose valid ones.
+    /// Whether the replica is so far behind that it would refuse the time limit of an operation. All clients choose
+    /// valid ones.
     private func seemsInvalid(_ operation: LeaseOperation, to controller: SimulatedController) -> Bool {
         (controller.node?.machine.state.globalTime).map { operation.notAfter > $0.horizon } ?? false
     }

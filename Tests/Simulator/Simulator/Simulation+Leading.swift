@@ -92,8 +92,8 @@ extension Simulation {
     /// Whether the cluster has controllers of two successive releases. This is true in half of the runs.
     var mixesReleases: Bool { self.options.seed.isMultiple(of: 2) }
 
-    /// The version of the entries that a controller writes as the leader. With mixed releases, each second restart is an
-    /// upgrade or a downgrade.
+    /// The version of the entries that a controller writes as the leader. With mixed releases, each second restart is
+    /// an upgrade or a downgrade.
     func entryVersion(of controller: SimulatedController) -> UInt8 {
         guard self.mixesReleases else { return FormatVersion.logEntry }
         let versions = FormatVersion.readableLogEntries

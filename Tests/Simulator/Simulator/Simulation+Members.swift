@@ -2,7 +2,8 @@ import HoldfastConsensus
 import HoldfastLeases
 import HoldfastUtilities
 
-/// A simulated operator, who adds and removes controllers during all other faults, and takes backups, and restores old copies of disks.
+/// A simulated operator, who adds and removes controllers during all other faults, and takes backups, and restores old
+/// copies of disks.
 extension Simulation {
     /// Returns the index of a random member.
     func randomMember() -> Int { Int(self.random.choose(self.members.servers).id.rawValue) - 1 }
@@ -35,7 +36,8 @@ extension Simulation {
 
     private func isGone(_ server: Server) -> Bool { self.controllers[Int(server.id.rawValue) - 1].isGone }
 
-    /// Destroys the disk of a member or replaces it with an old copy, unless the cluster could lose its majority for ever.
+    /// Destroys the disk of a member or replaces it with an old copy, unless the cluster could lose its majority for
+    /// ever.
     private func loseDisk() throws(Violation) {
         let running = self.controllers.filter { !$0.isGone && self.members[$0.server.id] != nil }
         // During a change, some controllers need a majority of the old members and others a majority of the new ones.
@@ -46,7 +48,9 @@ extension Simulation {
         try self.crash(controller)
         if self.random.chance(permille: 300) { return self.damageLog(of: controller) }
         self.report.totals[.lostDisks] += 1
-        // The other controllers reject a copy of the disk if it lacks a start of the controller or a committed entry that they have recorded. The guarantees do not cover a recent copy that lacks a vote or an uncommitted entry. In all these cases, the simulation treats the disk as lost.
+        // The other controllers reject a copy of the disk if it lacks a start of the controller or a committed entry
+        // that they have recorded. The guarantees do not cover a recent copy that lacks a vote or an uncommitted entry.
+        // In all these cases, the simulation treats the disk as lost.
         let disk = controller.disk.durable
         guard let (copy, startCount) = controller.diskCopy, startCount == controller.startCount,
             !self.isOutdated(copy, of: controller), (copy.term, copy.votedFor) == (disk.term, disk.votedFor),
@@ -56,8 +60,8 @@ extension Simulation {
         controller.disk = SimulatedDisk(copy)
     }
 
-    /// Removes the last entries from the disk of a crashed controller. The log store detects this, so the controller never starts
-    /// again, and the operator replaces it.
+    /// Removes the last entries from the disk of a crashed controller. The log store detects this, so the controller
+    /// never starts again, and the operator replaces it.
     private func damageLog(of controller: SimulatedController) {
         var damaged = controller.disk.durable
         let lost = self.random.below(damaged.entries.count + 1)
@@ -73,7 +77,8 @@ extension Simulation {
         return self.controllers.contains { $0.acknowledged[controller.server.id] ?? 0 > last }
     }
 
-    /// Starts the controllers that were added. Switches off half of those that were removed, and lets the others disturb the cluster.
+    /// Starts the controllers that were added. Switches off half of those that were removed, and lets the others
+    /// disturb the cluster.
     func followMembers(_ controller: SimulatedController) throws(Violation) {
         guard let index = controller.node?.status.appliedIndex, index > self.membersIndex,
             let members = controller.node?.appliedConfiguration

@@ -5,8 +5,8 @@ import HoldfastUtilities
 
 /// One run of a program that holds a lease with the client library.
 ///
-/// It uses the library's `LeaseHolding` and `ControllerSearch`, and uses the lease for exactly as long as they allow. When it ends, a
-/// new run with the same holder name begins.
+/// It uses the library's `LeaseHolding` and `ControllerSearch`, and uses the lease for exactly as long as they allow.
+/// When it ends, a new run with the same holder name begins.
 final class SimulatedProgram {
     enum Event {
         case timer(number: Int)
@@ -44,7 +44,8 @@ final class SimulatedProgram {
     var operations: [Int: LeaseOperation] = [:]
     var wait: LeaseHolding.Wait?
     var waitNumber = 0
-    /// The tenure that the latest claim as a standby has named, and the last virtual time at which that tenure was seen.
+    /// The tenure that the latest claim as a standby has named, and the last virtual time at which that tenure was
+    /// seen.
     var standbyFor: (token: UInt64, lastSeen: UInt64)?
     var timerNumber = 0
     /// The address of each controller is its index.
@@ -64,7 +65,8 @@ final class SimulatedProgram {
     var hasSeenGrant = false
     /// When the program was cancelled or killed, or when it lost the lease.
     var endedAt: UInt64?
-    /// The tenure that the program uses, when its latest grant was requested, and until when it is safe, in virtual time.
+    /// The tenure that the program uses, when its latest grant was requested, and until when it is safe, in virtual
+    /// time.
     var tenure: (token: UInt64, requestedAt: UInt64, safeUntil: UInt64)?
 
     init(
@@ -107,7 +109,8 @@ extension Simulation {
     /// The cluster has recovered from its faults at this time. The faults of programs continue.
     var healthyAt: UInt64 { self.healAt + 5_000 }
 
-    /// The `notAfter` of a new operation. It is based on the cluster's newest global time, which a program can have received earlier. The program's current controller can be far behind that time.
+    /// The `notAfter` of a new operation. It is based on the cluster's newest global time, which a program can have
+    /// received earlier. The program's current controller can be far behind that time.
     var timeLimitOfPrograms: GlobalTime { max(self.leases.globalTime, .startOfTests).advanced(byMilliseconds: 10_000) }
 
     func startPrograms() {
@@ -176,7 +179,8 @@ extension Simulation {
             self.ping(program)
             try self.drive(program, .timer)
         }
-        // Choose a random fault after each step. While a program releases its lease, the only possible fault is the loss of its controller.
+        // Choose a random fault after each step. While a program releases its lease, the only possible fault is the
+        // loss of its controller.
         let isRunning = program.endedAt == nil
         switch self.random.below(100) {
         case 0..<7 where isRunning:
@@ -389,7 +393,8 @@ extension Simulation {
         }
     }
 
-    /// Throws unless a program may lose its lease, because the lease is short, the program was frozen, or the cluster had faults.
+    /// Throws unless a program may lose its lease, because the lease is short, the program was frozen, or the cluster
+    /// had faults.
     private func checkLoss(_ program: SimulatedProgram) throws(Violation) {
         guard let tenure = program.tenure, program.terms.duration >= .seconds(5),
             tenure.requestedAt > max(self.healthyAt, program.frozenUntil)
@@ -444,7 +449,8 @@ extension Simulation {
             guard let endedAt = program.endedAt else { continue }
             let granted = UInt64(program.terms.duration.wholeMilliseconds) * 4
             let allowed = 5_000 + (program.isKilled && program.holding.hasRequestedLongGrant ? granted : 0)
-            // A standby that could not withdraw still gets the lease when the other holder's tenure ends. So count the allowed time from the end of that tenure too.
+            // A standby that could not withdraw still gets the lease when the other holder's tenure ends. So count the
+            // allowed time from the end of that tenure too.
             guard self.now > max(endedAt, self.healthyAt, program.standbyFor?.lastSeen ?? 0) + allowed,
                 controller.node?.machine.state.lease(program.key)?.holder == program.holder
             else { continue }

@@ -7,8 +7,8 @@ import HoldfastUtilities
 /// to the time of the next event without waiting. All random choices depend on the seed, so a run can be repeated
 /// exactly.
 ///
-/// The controllers run the same `Node`, `Outbox`, `PendingRequests`, `OperationQueue`, `Proposer` and `LeaseState` as real controllers. Everything else is
-/// simulated.
+/// The controllers run the same `Node`, `Outbox`, `PendingRequests`, `OperationQueue`, `Proposer` and `LeaseState` as
+/// real controllers. Everything else is simulated.
 ///
 /// Not thread-safe: only the thread that runs the simulation may use it.
 package final class Simulation {

@@ -52,7 +52,8 @@ package enum Sabotage: String, CaseIterable, Sendable {
     /// Clients count the duration of a lease from the time at which the reply arrives. Correct clients count it from
     /// the time at which they first sent the request.
     case carelessHolder = "careless-holder"
-    /// Clients ignore that the version of their session has changed, and continue to use leases in it that they have lost.
+    /// Clients ignore that the version of their session has changed, and continue to use leases in it that they have
+    /// lost.
     case ignoreSessionVersion = "ignore-session-version"
     /// The lease state does not store the results of operations. So if a client repeats an operation, the operation is
     /// applied again.

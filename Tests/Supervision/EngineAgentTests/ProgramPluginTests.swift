@@ -10,7 +10,8 @@ import Testing
 @Suite(.timeLimit(.minutes(5))) struct ProgramPluginTests {
     private static let valid = #"{"command": ["sleep", "999"], "needs": ["port"]}"#
 
-    /// Runs the valid plugin `job`, and then reloads with another text or without the file. Returns its number of starts.
+    /// Runs the valid plugin `job`, and then reloads with another text or without the file. Returns its number of
+    /// starts.
     private func reload(with text: String?) async throws -> (generation: Int?, rejections: [String]) {
         let directory = FileManager.default.temporaryDirectory.appending(path: "\(UUID())").path
         mkdir(directory, 0o700)

@@ -89,7 +89,8 @@ import Testing
             }
         }
 
-        /// Waits until no worker can change its state unless the clock advances. Then returns a description of each worker.
+        /// Waits until no worker can change its state unless the clock advances. Then returns a description of each
+        /// worker.
         func workers() async throws -> [String: (state: ManifoldState, generation: Int, queue: Queue?)] {
             while true {
                 try Task.checkCancellation()

@@ -9,7 +9,8 @@ import Testing
         .deadlines(ProgramDeadlines(stop: .seconds(stop), kill: .seconds(kill)))
     }
 
-    /// Each row has the events, keyed by their time in seconds, and the signals that they cause. Process 1 is the first process, and process 2 is its child. The stop time is 10 s.
+    /// Each row has the events, keyed by their time in seconds, and the signals that they cause. Process 1 is the first
+    /// process, and process 2 is its child. The stop time is 10 s.
     private static let table: [([Int: StopRules.Event], String)] = [
         ([1: .stop, 2: .stop], "1: stop 1, 11: kill"),
         ([1: .stop, 3: .firstEnded(.exited(0))], "1: stop 1, 4: stop 2, 11: kill"),

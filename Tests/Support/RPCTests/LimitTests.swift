@@ -13,7 +13,8 @@ import Testing
 
 @Suite("The limits of the server", .timeLimit(.minutes(10)))
 struct LimitTests {
-    /// Stores the replies to the methods `Hold` and `Scan`, and to HTTP requests. Answers all other methods immediately.
+    /// Stores the replies to the methods `Hold` and `Scan`, and to HTTP requests. Answers all other methods
+    /// immediately.
     private struct Holding: RPCHandler {
         let replies = Recorder<RPCReply>()
         let responses = Recorder<@Sendable (HTTPResponse) -> Void>()

@@ -4,7 +4,8 @@ import HoldfastCSystemd
 import HoldfastSystemd
 import Logging
 
-// Executes one command of the Systemd library for each line of standard input. `SystemdLibraryTests` runs this as a service.
+// Executes one command of the Systemd library for each line of standard input. `SystemdLibraryTests` runs this as a
+// service.
 
 let notifier = ServiceNotifier()
 let sink = LogSink(identifier: "probe", destination: .journal)

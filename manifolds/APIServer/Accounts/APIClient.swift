@@ -45,8 +45,8 @@ final class APIClient: Sendable {
         self.wantsBriefResults = wantsBriefResults
     }
 
-    /// Returns `LeaseCall.caller` for a new call. A script that runs a command in a loop opens a connection for each call, so the first
-    /// calls of all connections with the same account and address have the same caller.
+    /// Returns `LeaseCall.caller` for a new call. A script that runs a command in a loop opens a connection for each
+    /// call, so the first calls of all connections with the same account and address have the same caller.
     func nextCaller() -> UInt64 {
         let isFirstCall = self.hasCalled.withLock { !exchange(&$0, with: true) }
         return isFirstCall ? self.quota.id ^ UInt64(truncatingIfNeeded: self.address.hashValue) : self.callerID
@@ -55,7 +55,8 @@ final class APIClient: Sendable {
     /// Records that the account's grants have changed.
     func update(_ account: APIAccount) { self.currentAccount.withLock { $0 = account } }
 
-    /// Wraps the reply of a wait that uses these models. The wait fails as soon as the client loses access to one of the models.
+    /// Wraps the reply of a wait that uses these models. The wait fails as soon as the client loses access to one of
+    /// the models.
     func requiringAccess(to models: Set<String>, _ reply: RPCReply) -> RPCReply {
         let id = self.waits.withLock { waits in
             waits.lastID += 1
@@ -84,14 +85,16 @@ final class APIClient: Sendable {
         return self.role == .admin || self.owns(requested) ? requested : "\(self.tag.name)/\(requested)"
     }
 
-    /// Throws unless the client's role permits all these operations of the `Lease` facade. No log entry can change the result.
+    /// Throws unless the client's role permits all these operations of the `Lease` facade. No log entry can change the
+    /// result.
     func checkRole(for operations: [LeaseOperation]) throws(RPCFailure) {
         if self.role != .admin { for operation in operations { try self.checkRole(for: operation) } }
     }
 
     /// Throws unless the local replica permits all these operations of the `Lease` facade. Call `checkRole` first.
     ///
-    /// - Returns: the leases and pins that are now reserved. The caller must pass them to `AccountQuota.endReservation`.
+    /// - Returns: the leases and pins that are now reserved. The caller must pass them to
+    ///   `AccountQuota.endReservation`.
     func authorize(_ operations: [LeaseOperation], raft: (any RaftService)?) throws(RPCFailure) -> Usage {
         // Quotas count by the holder's name, so the operator of one team must not use the names of another.
         if self.role == .operator, !self.operatesCluster {
@@ -100,7 +103,8 @@ final class APIClient: Sendable {
         try self.checkRate(of: operations, raft: raft)
         guard operations.contains(where: { $0.kind == .claim || $0.kind == .pin }) else { return .zero }
         guard let raft else {
-            // Without the replica, the checks below are impossible. An administrator can skip them, because the leader also checks the only limit that applies to administrators.
+            // Without the replica, the checks below are impossible. An administrator can skip them, because the leader
+            // also checks the only limit that applies to administrators.
             if self.role == .admin { return .zero }
             throw .tryAgain(Rejection(.tryAgain))
         }
@@ -121,7 +125,8 @@ final class APIClient: Sendable {
         return new
     }
 
-    /// Throws if the account has exceeded the rate that the operator has set. Due operations, such as necessary renewals, do not count. So this limit never causes the loss of a lease.
+    /// Throws if the account has exceeded the rate that the operator has set. Due operations, such as necessary
+    /// renewals, do not count. So this limit never causes the loss of a lease.
     func checkRate(of operations: [LeaseOperation], raft: (any RaftService)?) throws(RPCFailure) {
         guard let budget = self.quota.operations, let raft else { return }
         let counted = raft.read { state in operations.filter { state.assess($0).rank == .claim } }

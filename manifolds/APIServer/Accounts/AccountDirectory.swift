@@ -45,7 +45,8 @@ final class AccountDirectory: Sendable {
 
     // MARK: Clients
 
-    /// Checks the credentials of a client and registers it. Returns `nil` if they are wrong, and throws if a limit is reached.
+    /// Checks the credentials of a client and registers it. Returns `nil` if they are wrong, and throws if a limit is
+    /// reached.
     ///
     /// - Parameters:
     ///   - controller: the id in the client's certificate, if it has one.
@@ -87,7 +88,8 @@ final class AccountDirectory: Sendable {
                         "the default model of this account was removed: name another model, or add the account again"
                     )
             }
-            // Copy the UUID, so that the threads of different connections do not contend for the reference count of one string.
+            // Copy the UUID, so that the threads of different connections do not contend for the reference count of one
+            // string.
             let models = ModelAccess(defaultUUID: String(decoding: Array(model.uuid.utf8), as: UTF8.self)) {
                 [account] name in
                 self.state.withLock { $0.accounts.model(name, of: $0.latest(account)) }
@@ -108,10 +110,11 @@ final class AccountDirectory: Sendable {
         }
     }
 
-    /// Counts a log-in with wrong credentials, and returns its error. Correct log-ins do not count against the same limit, because
-    /// anyone could then lock out all clients.
+    /// Counts a log-in with wrong credentials, and returns its error. Correct log-ins do not count against the same
+    /// limit, because anyone could then lock out all clients.
     ///
-    /// - Parameter isCaughtUp: see `APIServices.isCaughtUp`. If it is false, the credentials may be newer than this controller's accounts.
+    /// - Parameter isCaughtUp: see `APIServices.isCaughtUp`. If it is false, the credentials may be newer than this
+    ///   controller's accounts.
     func loginFailed(isCaughtUp: Bool) -> RPCFailure {
         guard self.state.withLock({ $0.failedLogins.take(now: .sinceBoot()) }) else {
             return .tooManyLogins(retryAfter: self.limits.loginIntervalMilliseconds)
@@ -166,8 +169,8 @@ final class AccountDirectory: Sendable {
         for client in changed { client.endForbiddenWaits() }
     }
 
-    /// Reads the table that `follow` has saved. Raft applies the end of its log only when there is a leader. Without this file, a
-    /// restarted controller would accept revoked tokens until then.
+    /// Reads the table that `follow` has saved. Raft applies the end of its log only when there is a leader. Without
+    /// this file, a restarted controller would accept revoked tokens until then.
     func load(from file: String) throws {
         guard FileManager.default.fileExists(atPath: file) else { return }
         do {
@@ -181,7 +184,8 @@ final class AccountDirectory: Sendable {
         }
     }
 
-    /// Applies the changes in the replica and saves them in `file`, until the task is cancelled. This blocks the thread at times.
+    /// Applies the changes in the replica and saves them in `file`, until the task is cancelled. This blocks the thread
+    /// at times.
     func follow(_ raft: Deferred<any RaftService>, savingTo file: String?, logger: Logger) async {
         let (changes, continuation) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         let saved = self.current.table.version
@@ -207,7 +211,8 @@ final class AccountDirectory: Sendable {
                     "cannot write \(file), so a restart can bring back old tokens until there is a leader: \(error)"
                 )
             }
-            // Pause for up to a second, so that adding thousands of accounts does not write the whole file for each one.
+            // Pause for up to a second, so that adding thousands of accounts does not write the whole file for each
+            // one.
             try? await EngineClock.real.sleep(for: .microseconds(100 * table.accounts.count))
         }
     }

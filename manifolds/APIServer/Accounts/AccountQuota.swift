@@ -100,7 +100,8 @@ final class AccountQuota: Sendable {
 
     /// Reserves new leases and pins before they are requested. Throws if the account would have too many.
     ///
-    /// - Parameter held: what the account holds according to a replica that has applied the log entry at `appliedIndex`.
+    /// - Parameter held: what the account holds according to a replica that has applied the log entry at
+    ///   `appliedIndex`.
     func reserve(_ new: Usage, held: Usage, stateBytes: Int = 0, appliedIndex: UInt64) throws(RPCFailure) {
         try self.reservations.withLock { reserved throws(RPCFailure) in
             while let first = reserved.finished.first, first.index <= appliedIndex {

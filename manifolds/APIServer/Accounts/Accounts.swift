@@ -3,11 +3,13 @@ import HoldfastLeases
 import HoldfastResources
 
 struct APIAccount: Sendable, Hashable {
-    /// A tag, such as `user-alice` or `application-mysql`. For an agent outside the first model, the tag is followed by a colon and the agent's model.
+    /// A tag, such as `user-alice` or `application-mysql`. For an agent outside the first model, the tag is followed by
+    /// a colon and the agent's model.
     var name: String
     var role: Role
     var tokenHash: String
-    /// The numbers of the models that the account can use, beginning with its default model. Administrators can use all.
+    /// The numbers of the models that the account can use, beginning with its default model. Administrators can use
+    /// all.
     var models: [UInt64] = [0]
     /// The hash of the previous token, while a rotation keeps it valid.
     var oldTokenHash: String?
@@ -25,8 +27,8 @@ struct APIAccount: Sendable, Hashable {
 
 /// All accounts and models of the cluster.
 ///
-/// The accounts in `cluster.json` are administrators, unless the replicated table has an entry with the same name. So an operator
-/// with access to a controller's files can add an administrator after all tokens were lost.
+/// The accounts in `cluster.json` are administrators, unless the replicated table has an entry with the same name. So
+/// an operator with access to a controller's files can add an administrator after all tokens were lost.
 struct Accounts: Sendable {
     private(set) var table = AccountTable()
     let initial: [Account]
@@ -53,7 +55,8 @@ struct Accounts: Sendable {
         for name in Self.changedNames(old.models, table.models) { self.readModel(name) }
     }
 
-    /// Returns the names whose values were removed, added or changed. The removed names come first, because a new model can have the UUID of a removed model.
+    /// Returns the names whose values were removed, added or changed. The removed names come first, because a new model
+    /// can have the UUID of a removed model.
     private static func changedNames<Value: Equatable>(_ old: [String: Value], _ new: [String: Value]) -> [String] {
         old.keys.filter { new[$0] == nil } + new.keys.filter { old[$0] != new[$0] }
     }
@@ -89,7 +92,8 @@ struct Accounts: Sendable {
         for key in [name, model.uuid] { self.modelsByName[key] = model }
     }
 
-    /// The models that an account can use, beginning with its default model. A controller has no account, and can use all.
+    /// The models that an account can use, beginning with its default model. A controller has no account, and can use
+    /// all.
     func models(of account: APIAccount?) -> [Model] {
         guard let account, account.role != .admin else {
             return self.modelsByNumber.values.sorted { $0.number < $1.number }
@@ -100,12 +104,14 @@ struct Accounts: Sendable {
     /// Finds a model that the account can use, by its name or UUID. Without a name, returns the default model.
     func model(_ name: String?, of account: APIAccount?) -> Model? {
         guard let account, account.role != .admin else { return self.modelsByName[name ?? self.firstModel.name] }
-        // The default model never changes, because a client would not notice that its claims now refer to leases of another model.
+        // The default model never changes, because a client would not notice that its claims now refer to leases of
+        // another model.
         guard let name else { return account.models.first.flatMap { self.modelsByNumber[$0] } }
         return self.modelsByName[name].flatMap { account.models.contains($0.number) ? $0 : nil }
     }
 
-    /// Returns the accounts with this token. The time of the search depends only on the hash, which reveals nothing about tokens.
+    /// Returns the accounts with this token. The time of the search depends only on the hash, which reveals nothing
+    /// about tokens.
     func accounts(token: String) -> [APIAccount] { self.byHash[Account.hash(of: token)] ?? [] }
 
     /// Returns the tag of the account with this token, or `nil` unless exactly one account has it.

@@ -6,8 +6,8 @@ import Logging
 
 /// Logs which client did what. Thread-safe.
 ///
-/// Changes by operators and administrators are always logged. Events that other clients can repeat are limited, so that they cannot
-/// displace other lines in the journal.
+/// Changes by operators and administrators are always logged. Events that other clients can repeat are limited, so that
+/// they cannot displace other lines in the journal.
 final class AuditLog: Sendable {
     enum Event: String, CaseIterable {
         case login
@@ -54,7 +54,8 @@ final class AuditLog: Sendable {
         )
     }
 
-    /// - Parameter account: the name of an existing account. A name that a client has only claimed to have belongs in `message`.
+    /// - Parameter account: the name of an existing account. A name that a client has only claimed to have belongs in
+    ///   `message`.
     func record(
         _ event: Event,
         account: String?,

@@ -27,7 +27,8 @@ struct ModelAccess: Sendable {
     /// Returns the UUIDs of all models that the client can use.
     var all: @Sendable () -> [String] = { [] }
 
-    /// Returns the UUID for the field `model`. The error is the same for a missing model and for a model that the client cannot access.
+    /// Returns the UUID for the field `model`. The error is the same for a missing model and for a model that the
+    /// client cannot access.
     func uuid(in fields: Fields) throws(RPCFailure) -> String {
         guard let name = try fields.text("model", bytes: LeaseCallLimits.nameBytes), name != self.defaultUUID else {
             return self.defaultUUID

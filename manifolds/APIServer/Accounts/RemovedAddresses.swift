@@ -5,9 +5,9 @@ import HoldfastLeases
 import HoldfastRPC
 import HoldfastResources
 
-// The cluster remembers the addresses of removed controllers. Otherwise, such a controller would join again as soon as its
-// volume is deleted. Each record is a removed account with a reserved name, so the previous release can still read the state.
-// A record has no effect while a member has the address, so a failed removal can leave it behind.
+// The cluster remembers the addresses of removed controllers. Otherwise, such a controller would join again as soon as
+// its volume is deleted. Each record is a removed account with a reserved name, so the previous release can still read
+// the state. A record has no effect while a member has the address, so a failed removal can leave it behind.
 
 extension FacadeCall {
     /// Adds or deletes the record of a removal at an address.
@@ -28,8 +28,8 @@ extension FacadeCall {
 extension APIServices {
     /// Throws if an administrator has removed this empty controller.
     ///
-    /// Before a replacement, deletes any record of a removal at its address. That record would keep the controller out if
-    /// the leader crashed between removing the old member and adding the new one.
+    /// Before a replacement, deletes any record of a removal at its address. That record would keep the controller out
+    /// if the leader crashed between removing the old member and adding the new one.
     func prepareAdmission(_ request: Enrolment.Request) async throws(RPCFailure) {
         guard let table = self.raft.current?.read({ $0.accounts }) else { throw .notLeader(nil) }
         let address = request.controller.address

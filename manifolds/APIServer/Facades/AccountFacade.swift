@@ -8,8 +8,8 @@ import HoldfastResources
 extension Facade {
     /// `Account` version 1, with which administrators manage accounts.
     ///
-    /// The client chooses the token. So it can repeat a call, and has the token even if it receives no response. An administrator
-    /// who rotates their own token receives no response, because the change closes the connection.
+    /// The client chooses the token. So it can repeat a call, and has the token even if it receives no response. An
+    /// administrator who rotates their own token receives no response, because the change closes the connection.
     static let account = Facade(
         name: "Account",
         version: 1,
@@ -83,7 +83,8 @@ extension Facade {
 }
 
 extension FacadeCall {
-    /// Returns the accounts with all changes that were complete before this call. Throws if the caller's token is no longer valid.
+    /// Returns the accounts with all changes that were complete before this call. Throws if the caller's token is no
+    /// longer valid.
     func currentAccounts() async throws(RPCFailure) -> Accounts {
         self.services.accounts.update(try await self.services.currentState().accounts)
         let accounts = self.services.accounts.current
@@ -91,8 +92,8 @@ extension FacadeCall {
         return accounts
     }
 
-    /// Sets or removes the account that `change` returns. Calls `change` again if another client has changed the accounts first.
-    /// So one administrator remains even if two administrators try to remove each other.
+    /// Sets or removes the account that `change` returns. Calls `change` again if another client has changed the
+    /// accounts first. So one administrator remains even if two administrators try to remove each other.
     ///
     /// - Parameter verb: describes the change in the audit log.
     @discardableResult
@@ -121,7 +122,8 @@ extension FacadeCall {
         var response: Response
     }
 
-    /// Applies a change, and sets the field `changed` of its response. Calls `plan` again if another client has changed the table first.
+    /// Applies a change, and sets the field `changed` of its response. Calls `plan` again if another client has changed
+    /// the table first.
     func changeRecord<Response>(
         _ changed: WritableKeyPath<Response, Bool?>,
         _ plan: (Accounts) throws(RPCFailure) -> RecordChange<Response>
@@ -165,7 +167,8 @@ extension Accounts {
             return .rotateToken(account.name, to: stored, oldHash: account.tokenHash, milliseconds: milliseconds, version: self.table.version)
         }
         guard hash != account.tokenHash else {
-            // The account already has this token. The call changes something only if it ends an old token that is still valid.
+            // The account already has this token. The call changes something only if it ends an old token that is still
+            // valid.
             return hasOldToken && milliseconds == nil ? keepingCurrentToken(for: 0) : nil
         }
         guard let milliseconds else {

@@ -40,7 +40,8 @@ struct Login: Sendable {
         self.wantsBriefResults = try fields.flag("brief-results") ?? false
     }
 
-    /// Reads the value of an HTTP header `Authorization` with the scheme `Basic` or `Bearer`. The prefix `user-` of a name is optional.
+    /// Reads the value of an HTTP header `Authorization` with the scheme `Basic` or `Bearer`. The prefix `user-` of a
+    /// name is optional.
     init?(authorization: String) {
         let words = authorization.split(separator: " ")
         if words.count == 2, words[0].lowercased() == "bearer" {
@@ -55,7 +56,8 @@ struct Login: Sendable {
         self.token = parts[1]
     }
 
-    /// The version of Juju that the server claims to have. Juju's clients accept only servers of their own major version.
+    /// The version of Juju that the server claims to have. Juju's clients accept only servers of their own major
+    /// version.
     private var jujuVersion: String { self.clientVersion?.hasPrefix("3.") == true ? "3.6.0" : "2.9.61" }
 
     /// The response to a log-in, with the fields that Juju's clients expect.

@@ -5,8 +5,8 @@ import HoldfastLeases
 import HoldfastRPC
 
 extension Facade {
-    /// `Certificates` version 1, with which administrators see and replace the certificates of one controller. `CertificateStore`
-    /// explains the steps that replace the authority.
+    /// `Certificates` version 1, with which administrators see and replace the certificates of one controller.
+    /// `CertificateStore` explains the steps that replace the authority.
     static let certificates = Facade(
         name: "Certificates",
         version: 1,
@@ -54,7 +54,8 @@ extension Facade.Method {
         .task { call async throws(RPCFailure) in
             let (fields, identity) = (try Fields(call.parameters, knowing: known), call.services.identity)
             if let action {
-                // Update the accounts first, so that a controller that is cut off from the cluster does not accept a revoked token for this change.
+                // Update the accounts first, so that a controller that is cut off from the cluster does not accept a
+                // revoked token for this change.
                 _ = try await call.currentAccounts()
                 call.services.audit.record(.certificatesRequested, call.client, "requested to \(action)")
             }

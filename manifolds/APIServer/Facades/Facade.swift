@@ -89,7 +89,8 @@ struct FacadeCall: Sendable {
     /// Call this when the client calls `Pinger.Ping`. The connection of an agent is closed if the agent does not ping
     /// regularly.
     let pinged: @Sendable () -> Void
-    /// How long the session has waited for the replica to contain all changes before this call. Nil if the session has not waited. The replica may then be out of date.
+    /// How long the session has waited for the replica to contain all changes before this call. Nil if the session has
+    /// not waited. The replica may then be out of date.
     var replicaDelay: Duration?
 
     /// The UUID of the connection's model.

@@ -29,9 +29,11 @@ extension Facade {
         ]
     )
 
-    /// `LeadershipPinning` version 1, with which an application or one of its units keeps the current leader during an upgrade.
+    /// `LeadershipPinning` version 1, with which an application or one of its units keeps the current leader during an
+    /// upgrade.
     ///
-    /// In Juju, a machine pins the applications that run on it. Holdfast has no list of these, so agents pin their own application.
+    /// In Juju, a machine pins the applications that run on it. Holdfast has no list of these, so agents pin their own
+    /// application.
     static let leadershipPinning = Facade(
         name: "LeadershipPinning",
         version: 1,

@@ -5,8 +5,8 @@ import HoldfastRPCServer
 import HoldfastUtilities
 
 extension Facade {
-    /// The methods that python-libjuju calls in `Controller.connect` and `Model.connect`. Each facade has one version for the
-    /// client 2.9 and one for the client 3.6. The models contain no machines or applications.
+    /// The methods that python-libjuju calls in `Controller.connect` and `Model.connect`. Each facade has one version
+    /// for the client 2.9 and one for the client 3.6. The models contain no machines or applications.
     static let jujuModel: [Facade] =
         Self.versions(
             "ModelManager",
@@ -51,7 +51,8 @@ extension Facade {
             "AllWatcher",
             [1, 3],
             [
-                // The first call returns the contents of the model. Later calls wait until the connection ends, because nothing changes.
+                // The first call returns the contents of the model. Later calls wait until the connection ends, because
+                // nothing changes.
                 "Next": .callback(isWait: true) { call, reply in
                     if call.client.hasNewWatcher.withLock({ exchange(&$0, with: false) }) {
                         reply.succeed(["deltas": []])

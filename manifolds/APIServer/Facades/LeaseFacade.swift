@@ -79,7 +79,8 @@ extension Facade.Method {
                     command: try command(item, call),
                     token: try item.fields.token()
                 )
-                // If this controller has no global time, skip this check. The replicas still check `notAfter` when they apply the operation.
+                // If this controller has no global time, skip this check. The replicas still check `notAfter` when they
+                // apply the operation.
                 guard let globalTime, operation.notAfter > globalTime.horizon else { return operation }
                 hasRejectedTimeLimit = true
                 throw .timeLimitTooLate(now: globalTime)
@@ -115,7 +116,8 @@ extension FacadeCall {
                     invalid,
                     globalTime: services.globalTime,
                     lastID: services.currentIdentity.lastID,
-                    // Send the leader's address only to client libraries, which are the only clients that ask for brief results. Extensions run in the background, so sending them directly to the leader has no benefit.
+                    // Send the leader's address only to client libraries, which are the only clients that ask for brief
+                    // results. Extensions run in the background, so sending them directly to the leader has no benefit.
                     leader: client.wantsBriefResults && operations.first?.kind != .extend ? services.otherLeader : nil
                 ) {
                     $0.writeOutcome(outcomes[$1], of: operations[$1], isBrief: client.wantsBriefResults)

@@ -168,8 +168,8 @@ extension JSONWriter {
         if let retry = rejection.retryAfterMilliseconds { self.writeMember(",\"retry-after-ms\":", retry) }
     }
 
-    /// Recommends that the holder renews the lease after half of the remaining time. During an overload, leases last longer than
-    /// requested, so their holders then renew less often.
+    /// Recommends that the holder renews the lease after half of the remaining time. During an overload, leases last
+    /// longer than requested, so their holders then renew less often.
     @inline(__always)
     private mutating func writeNextRenewal(of grant: borrowing Grant) {
         self.writeMember(",\"next-renewal-in-ms\":", grant.remainingMilliseconds / 2)

@@ -37,7 +37,8 @@ struct TypedMethod: Sendable {
         )
     }
 
-    /// Decodes parameters. Rejects unknown fields, and texts that are empty, have more than 511 bytes or contain control characters.
+    /// Decodes parameters. Rejects unknown fields, and texts that are empty, have more than 511 bytes or contain
+    /// control characters.
     private static func decode<Parameters: Codable>(_ json: JSONValue) throws(RPCFailure) -> Parameters {
         let fields = try Fields(json, knowing: nil)
         let object = json.object ?? JSONObject()

@@ -20,7 +20,8 @@ enum LeaseCallLimits {
     static let listBytes = 1 << 20
     /// An answer to a watch ends when it has this many bytes.
     static let watchBytes = 256 << 10
-    /// This many bytes of an answer to a watch do not count against the account's scan rate. While the account exceeds that rate, an answer ends when it has this many bytes.
+    /// This many bytes of an answer to a watch do not count against the account's scan rate. While the account exceeds
+    /// that rate, an answer ends when it has this many bytes.
     static let freeWatchBytes = 2 << 10
     static let defaultListItems: Int64 = 1_000
     /// The largest allowed fencing token, and the largest allowed global time in milliseconds. Some JSON readers do not
@@ -108,8 +109,9 @@ struct LeaseItem: Sendable {
         )
     }
 
-    /// Returns what ends a wait, in addition to the lease becoming free. With the field `holder`, the wait ends when this holder has the lease. With `token`, the wait ends when the lease has a
-    /// larger token, or is a session with a larger version. With both `token` and `revoking`, the wait also ends when the holder must give up the lease.
+    /// Returns what ends a wait, in addition to the lease becoming free. With the field `holder`, the wait ends when
+    /// this holder has the lease. With `token`, the wait ends when the lease has a larger token, or is a session with a
+    /// larger version. With both `token` and `revoking`, the wait also ends when the holder must give up the lease.
     func waitCondition() throws(RPCFailure) -> WaitCondition {
         let hasHolder = self.fields.raw("holder") != nil || self.fields.raw("instance") != nil
         let orRevoking = try self.fields.flag("revoking") ?? false
@@ -125,7 +127,9 @@ struct LeaseItem: Sendable {
         "holder", "instance", "value", "duration-ms", "session", "priority", "hand-over", "token",
     ]
 
-    /// Returns the item as a claim. With the field `session`, the lease lasts as long as the session of the instance. With `priority`, the client becomes a candidate if the lease is held. With both `priority` and `token`, the client becomes a standby.
+    /// Returns the item as a claim. With the field `session`, the lease lasts as long as the session of the instance.
+    /// With `priority`, the client becomes a candidate if the lease is held. With both `priority` and `token`, the
+    /// client becomes a standby.
     func claim() throws(RPCFailure) -> LeaseCommand {
         let isInSession = try self.fields.flag("session") ?? false
         if isInSession, self.fields.raw("duration-ms") != nil {
@@ -210,7 +214,8 @@ extension Fields {
         return name
     }
 
-    /// Returns the name, the instance or the value of a holder. The text cannot contain a separator, because the separators are control characters.
+    /// Returns the name, the instance or the value of a holder. The text cannot contain a separator, because the
+    /// separators are control characters.
     func holderPart(_ key: String) throws(RPCFailure) -> String? {
         try self.text(key, bytes: LeaseCallLimits.nameBytes)
     }

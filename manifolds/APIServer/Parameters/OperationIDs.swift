@@ -5,8 +5,8 @@ import Synchronization
 
 /// Generates the ids of operations that one client sent without an id. Thread-safe.
 ///
-/// The first id is random, so other clients cannot guess the ids. The others count up from it, because generating a random
-/// number needs a system call.
+/// The first id is random, so other clients cannot guess the ids. The others count up from it, because generating a
+/// random number needs a system call.
 final class OperationIDs: Sendable {
     private let first = OperationID.random()
     private let count = Atomic<UInt64>(0)

@@ -10,8 +10,8 @@ package struct SessionLimits: Sendable, Hashable {
     package var pingTimeout = TimeAmount.minutes(3)
     /// The connection is closed after this many failed log-ins.
     package var failedLogins = 10
-    /// Wrong credentials are checked again after this time, and rejected only then. This slows down guessing, and lets a follower
-    /// apply an account that was just added.
+    /// Wrong credentials are checked again after this time, and rejected only then. This slows down guessing, and lets
+    /// a follower apply an account that was just added.
     package var failedLoginDelay = TimeAmount.milliseconds(500)
 
     package init() {}

@@ -15,8 +15,9 @@ import NIOSSL
 ///
 /// Thread-safe. A log-in must run on the connection's event loop.
 ///
-/// The session's timer and the server's list of connected accounts retain the session until `connectionClosed` is called. These references are strong,
-/// because Swift retains and releases an object more slowly once it has had a weak reference.
+/// The session's timer and the server's list of connected accounts retain the session until `connectionClosed` is
+/// called. These references are strong, because Swift retains and releases an object more slowly once it has had a weak
+/// reference.
 final class APISession: RPCHandler {
     private let connection: RPCConnectionInfo
     private let route: APIRoute
@@ -207,7 +208,8 @@ final class APISession: RPCHandler {
         let (accounts, address) = (self.services.accounts, self.connection.address)
         do throws(RPCFailure) {
             if client != nil {
-                // An HTTP client has sent the credentials of another account. Close the connection, because it belongs to the account that logged in first.
+                // An HTTP client has sent the credentials of another account. Close the connection, because it belongs
+                // to the account that logged in first.
                 self.connection.close("")
                 if accounts.current.accounts(token: login.token).isEmpty {
                     throw accounts.loginFailed(isCaughtUp: isCaughtUp)
@@ -229,7 +231,8 @@ final class APISession: RPCHandler {
             if case .failure(let error) = result, isSecondCheck || error.isTemporary { throw error }
             guard case .success(let client?) = result else {
                 if isSecondCheck { throw accounts.loginFailed(isCaughtUp: isCaughtUp) }
-                // This controller may not have applied a new account or model yet. It asks the leader for an update only if the token is valid.
+                // This controller may not have applied a new account or model yet. It asks the leader for an update
+                // only if the token is valid.
                 if case .failure = result {
                     return self.services.updateReplica(on: self.connection.eventLoop) { failure in
                         if let failure {
@@ -379,7 +382,8 @@ extension RPCRequest {
         return Set(names)
     }
 
-    /// How long this call may wait for an up-to-date replica. A very short or invalid time-out must not hide the call's real error.
+    /// How long this call may wait for an up-to-date replica. A very short or invalid time-out must not hide the call's
+    /// real error.
     fileprivate var replicaTimeout: Duration {
         let longest = LeaseCallLimits.defaultTimeoutMilliseconds
         let requested = self.params["timeout-ms"]?.int.flatMap { $0 > 0 ? $0 : nil } ?? longest
@@ -388,7 +392,8 @@ extension RPCRequest {
 }
 
 extension FacadeCall {
-    /// Waits until the account may start another scan. Throws if that takes longer than the time-out, or if the task is cancelled.
+    /// Waits until the account may start another scan. Throws if that takes longer than the time-out, or if the task is
+    /// cancelled.
     func waitForScanBudget(_ budget: ClientBudget?) async throws(RPCFailure) {
         let delay = budget?.charge(0) ?? .zero
         let isInTime =

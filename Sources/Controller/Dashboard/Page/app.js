@@ -1,8 +1,9 @@
 // Logs in, follows the state of the cluster, and shows the status, the alarms and the selected view.
 //
-// A view is a function of the connection, an AbortSignal and the parameters after the slash in the address. It returns a function that
-// is called with each new overview. The signal is aborted when the view or the connection ends.
-// A view stores the selected lease or worker in its parameters, so that the details dialog shows the same one after a reconnect.
+// A view is a function of the connection, an AbortSignal and the parameters after the slash in the address. It returns
+// a function that is called with each new overview. The signal is aborted when the view or the connection ends. A view
+// stores the selected lease or worker in its parameters, so that the details dialog shows the same one after a
+// reconnect.
 
 import { Connection, Failure, pause } from './api.js'
 import { $, cancelConfirmation, dateAndTime, duration, h, quiet, update } from './dom.js'

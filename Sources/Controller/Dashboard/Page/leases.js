@@ -169,7 +169,8 @@ export function leasesView(connection, signal, parameters) {
     total = overview.controllers.find(controller => controller.id === overview.id)?.leases
     monitoredKeys = overview.monitored.filter(lease => lease.model === (model ?? models[0]?.name))
     isChanged ||= !search && monitoredKeys.length !== monitored.length
-    // Each read makes the leader write a log entry, so read rarely. Pins cause no event, so read at least every ten seconds.
+    // Each read makes the leader write a log entry, so read rarely. Pins cause no event, so read at least every ten
+    // seconds.
     const age = Date.now() - readAt
     if (!isRefreshing && age > 3000 && (isChanged || age > 10000 || page?.leases.some(isDue) || selected && isDue(selected))) {
       [isChanged, isRefreshing] = [false, true]

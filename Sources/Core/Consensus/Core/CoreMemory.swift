@@ -6,8 +6,8 @@ internal import HoldfastCRaft
 /// Owns the memory of one Raft server in libraft, and frees it.
 struct CoreHandle: ~Copyable {
     let core: UnsafeMutablePointer<raft>
-    /// The address that libraft receives for the sender of each message. It must stay in memory during the step. Messages are
-    /// routed by id, so the real address is not needed.
+    /// The address that libraft receives for the sender of each message. It must stay in memory during the step.
+    /// Messages are routed by id, so the real address is not needed.
     let senderAddress: UnsafeMutablePointer<CChar>
 
     /// Creates a Raft server in libraft, but does not start it yet.
@@ -63,7 +63,8 @@ struct CoreHandle: ~Copyable {
         return raft_match_index(self.core, server.rawValue, &index) == 0 ? index : nil
     }
 
-    /// Changes whether this server is a voter in libraft's current configuration. See `LibraftWorkarounds.standbyVotes`.
+    /// Changes whether this server is a voter in libraft's current configuration. See
+    /// `LibraftWorkarounds.standbyVotes`.
     func setVoter(_ isVoter: Bool) {
         let configuration = self.core.pointee.configuration
         for index in 0..<Int(configuration.n) where configuration.servers[index].id == self.core.pointee.id {
@@ -93,7 +94,8 @@ struct CoreHandle: ~Copyable {
 
     var isInPreVote: Bool { self.role == .candidate && self.core.pointee.candidate_state.in_pre_vote }
 
-    /// Makes a candidate's next election begin with a pre-vote. libraft would hold a pre-vote only before the candidate's first election.
+    /// Makes a candidate's next election begin with a pre-vote. libraft would hold a pre-vote only before the
+    /// candidate's first election.
     func returnToPreVote() { if self.role == .candidate { self.core.pointee.candidate_state.in_pre_vote = true } }
 
     var role: Role {

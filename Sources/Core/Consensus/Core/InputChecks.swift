@@ -19,7 +19,8 @@ extension RaftCore {
             }
         }
 
-        // Accept senders outside the configuration, because this controller may not have received the entry that adds them.
+        // Accept senders outside the configuration, because this controller may not have received the entry that adds
+        // them.
         guard sender != self.server.id, sender.rawValue != 0 else { throw bad("a message, but it is not a peer") }
         guard message.term > 0, message.term < largestNumber else { throw bad("the term \(message.term)") }
         switch message {
@@ -119,7 +120,8 @@ extension DurableState {
         let first = (state.snapshot?.index ?? 0) + 1
         history.append(state.entries.dropFirst(Int(first - state.firstIndex)), at: first)
         let configuration = history.newest.configuration
-        // A new controller may be missing from its own log. Its id is then larger than the ids of all members in that log.
+        // A new controller may be missing from its own log. Its id is then larger than the ids of all members in that
+        // log.
         guard configuration[server] != nil || configuration.servers.allSatisfy({ $0.id < server }) else {
             throw RaftCoreError(
                 .badStart,

@@ -32,9 +32,9 @@ package struct LibraftWorkarounds: OptionSet, Hashable, Sendable {
     package static let staleTermReply = LibraftWorkarounds(rawValue: 1 << 3)
     /// Ignores replies to vote requests, unless this controller is a candidate.
     ///
-    /// When such a reply arrives, libraft first reads whether this controller is holding a pre-vote. Only candidates have
-    /// this field. Followers and leaders store other data in the same memory. So libraft can mistake a late reply to a
-    /// pre-vote for a real vote, and adopt the higher term in this reply for no reason.
+    /// When such a reply arrives, libraft first reads whether this controller is holding a pre-vote. Only candidates
+    /// have this field. Followers and leaders store other data in the same memory. So libraft can mistake a late reply
+    /// to a pre-vote for a real vote, and adopt the higher term in this reply for no reason.
     package static let lateVotes = LibraftWorkarounds(rawValue: 1 << 4)
     /// When this controller rejects a pre-vote request with an older term, it sends its current term to the candidate.
     ///
@@ -61,21 +61,24 @@ package struct LibraftWorkarounds: OptionSet, Hashable, Sendable {
 
     /// Sends each configuration entry at the beginning of a message.
     ///
-    /// If a message contains a configuration, libraft stores it with the index of the message's first new entry. That index is wrong unless the configuration comes first. If a later leader then replaced the configuration entry, libraft would keep using the configuration.
+    /// If a message contains a configuration, libraft stores it with the index of the message's first new entry. That
+    /// index is wrong unless the configuration comes first. If a later leader then replaced the configuration entry,
+    /// libraft would keep using the configuration.
     package static let changeFirst = LibraftWorkarounds(rawValue: 1 << 9)
     /// Before a follower appends a configuration, tells libraft that the previous one is committed.
     ///
-    /// libraft stores only the committed configuration and the newest one. If a later leader replaces the newest one, libraft
-    /// would go back by two changes. Two majorities could then have no controller in common.
+    /// libraft stores only the committed configuration and the newest one. If a later leader replaces the newest one,
+    /// libraft would go back by two changes. Two majorities could then have no controller in common.
     package static let settlePrevious = LibraftWorkarounds(rawValue: 1 << 10)
     /// A leader changes the members only after it has committed an entry of its own term.
     ///
-    /// Otherwise two leaders could make different changes to the same configuration, with majorities that have no controller
-    /// in common. See Ongaro, "bug in single-server membership changes", raft-dev, 2015.
+    /// Otherwise two leaders could make different changes to the same configuration, with majorities that have no
+    /// controller in common. See Ongaro, "bug in single-server membership changes", raft-dev, 2015.
     package static let changeInOwnTerm = LibraftWorkarounds(rawValue: 1 << 11)
     /// Lets a controller vote even if it is not a voter in its own log.
     ///
-    /// The other controllers can need this controller's vote before it has received the entry that makes it a voter. libraft would refuse to vote, and would also never forget the old leader. The cluster would then have no leader.
+    /// The other controllers can need this controller's vote before it has received the entry that makes it a voter.
+    /// libraft would refuse to vote, and would also never forget the old leader. The cluster would then have no leader.
     package static let standbyVotes = LibraftWorkarounds(rawValue: 1 << 12)
 
     package static let all = LibraftWorkarounds(rawValue: 1 << 13 - 1)
@@ -129,8 +132,8 @@ extension RaftCore {
         }
     }
 
-    /// Prepares libraft for a message, if this controller is not a voter. Returns true if libraft now treats it as a voter. The
-    /// caller must undo this after the step. See `LibraftWorkarounds.standbyVotes`.
+    /// Prepares libraft for a message, if this controller is not a voter. Returns true if libraft now treats it as a
+    /// voter. The caller must undo this after the step. See `LibraftWorkarounds.standbyVotes`.
     mutating func prepareStandby(for message: Message) -> Bool {
         if case .appendEntries = message, message.term >= self.term { self.tracked.lastLeaderContact = self.now }
         guard case .requestVote = message, self.isOn(.standbyVotes), self.tracked.pendingInstall == nil,

@@ -135,8 +135,8 @@ package struct RaftCore: ~Copyable {
 }
 
 extension RaftCore {
-    /// The newest configuration in the log, which applies even before it is committed. It is empty until a new controller has
-    /// received one.
+    /// The newest configuration in the log, which applies even before it is committed. It is empty until a new
+    /// controller has received one.
     package var configuration: ClusterConfiguration { self.configurations.newest.configuration }
     package var role: Role { self.handle.role }
     package var term: Term { self.handle.term }

@@ -6,7 +6,8 @@ package enum RaftCoreEvent: Sendable {
     case timeout
     /// A message has arrived. `from` is the server at the other end of the connection.
     case receive(Message, from: Server)
-    /// Append new entries to the log. A configuration entry must be submitted alone. Only a leader accepts this event. `RaftCore` sets the terms of the entries.
+    /// Append new entries to the log. A configuration entry must be submitted alone. Only a leader accepts this event.
+    /// `RaftCore` sets the terms of the entries.
     case submit([Entry])
     /// All entries up to this index are on this server's disk. The index must be larger than `RaftCore.persistedIndex`.
     ///
@@ -135,8 +136,8 @@ package struct RaftCoreOptions: Hashable, Sendable {
     /// election only if it could. Without pre-votes, a server that was disconnected for a while reconnects with a
     /// higher term, and the working leader loses its leadership.
     package var preVote: Bool
-    /// How many entries that a snapshot already covers can stay in the log. The newest ones stay. If a follower lacks only
-    /// these entries, the leader can send them instead of the whole snapshot.
+    /// How many entries that a snapshot already covers can stay in the log. The newest ones stay. If a follower lacks
+    /// only these entries, the leader can send them instead of the whole snapshot.
     package var snapshotTrailing: Int
     /// The maximum number of entries that the leader sends to a follower before the follower acknowledges them. On a
     /// slow network, this limits the throughput.

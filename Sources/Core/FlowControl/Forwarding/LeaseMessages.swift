@@ -54,8 +54,8 @@ package struct LeaseRequest: Hashable, Sendable {
 package struct LeaseResponse: Hashable, Sendable {
     /// The id of the request.
     package var id: UInt64
-    /// Each outcome contains the position of its operation or read in the request. If the list is empty, the leader is not working
-    /// on the request, for example because it never arrived or all its outcomes were sent before.
+    /// Each outcome contains the position of its operation or read in the request. If the list is empty, the leader is
+    /// not working on the request, for example because it never arrived or all its outcomes were sent before.
     package var outcomes: [IndexedOutcome]
 
     package init(id: UInt64, outcomes: [IndexedOutcome]) {

@@ -69,8 +69,8 @@ package struct LeaseTransportStatistics: Sendable, Hashable {
         self.ends[operation.rawValue * Result.allCases.count + result.rawValue]
     }
 
-    /// Counts one operation. `milliseconds` is the time from sending it until it had an outcome. Pass zero if it was not
-    /// sent.
+    /// Counts one operation. `milliseconds` is the time from sending it until it had an outcome. Pass zero if it was
+    /// not sent.
     package mutating func ended(_ operation: Operation, _ result: Result, milliseconds: Int64) {
         let index = operation.rawValue * Result.allCases.count + result.rawValue
         self.ends[index].count += 1

@@ -14,7 +14,8 @@ struct OpenCall: Sendable {
 
     struct Entry {
         let assessment: Assessment
-        /// The outbox never changes a `notAfter` that the client has chosen, because the client may have sent the operation before.
+        /// The outbox never changes a `notAfter` that the client has chosen, because the client may have sent the
+        /// operation before.
         let hasClientNotAfter: Bool
         var phase = Phase.waiting
         var attempts = 0
@@ -62,7 +63,8 @@ struct OpenCall: Sendable {
         self.request.operations.isEmpty ? nil : self.request.operations[position]
     }
 
-    /// Whether a result means that the operation has reached the log after its `notAfter`. The result is then `expired`, or `forgotten` if the operation was very late.
+    /// Whether a result means that the operation has reached the log after its `notAfter`. The result is then
+    /// `expired`, or `forgotten` if the operation was very late.
     func isTooLate(_ position: Int, _ result: OperationResult?) -> Bool {
         result == .expired || result == .resolved(.forgotten) && self.operation(position)?.kind != .resolve
     }
@@ -76,7 +78,8 @@ struct OpenCall: Sendable {
         self.entries.contains { $0.assessment.urgency != .immediate } ? self.request.caller : nil
     }
 
-    /// Returns the submission for the current attempt. If the operation has no `notAfter`, chooses one that is `margin` after the time-out.
+    /// Returns the submission for the current attempt. If the operation has no `notAfter`, chooses one that is `margin`
+    /// after the time-out.
     mutating func submission(_ position: Int, _ receiver: ReplyReceiver, globalTime: GlobalTime, margin: Duration)
         -> Submission
     {
@@ -100,7 +103,8 @@ struct OpenCall: Sendable {
 /// Identifies one attempt of one operation with a single number.
 struct Ticket: Hashable {
     static let positions = 1 << 10
-    /// Attempts are counted modulo this number, so the answer to an old attempt can be mistaken for the answer to the latest attempt. That is safe, because the operation then already counts as possibly applied.
+    /// Attempts are counted modulo this number, so the answer to an old attempt can be mistaken for the answer to the
+    /// latest attempt. That is safe, because the operation then already counts as possibly applied.
     private static let attempts = 1 << 5
 
     let number: Int

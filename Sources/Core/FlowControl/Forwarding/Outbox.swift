@@ -3,18 +3,26 @@ import HoldfastFairness
 package import HoldfastLeases
 package import HoldfastUtilities
 
-/// Stores the calls of one controller's clients until each operation has an outcome, and decides when operations are sent to the leader.
+/// Stores the calls of one controller's clients until each operation has an outcome, and decides when operations are
+/// sent to the leader.
 ///
-/// This type has no side effects. After each change, the caller completes the calls that `takeFinished` returns. When `deadline` has passed, the caller sends the result of `takeSubmissions`. docs/contributing/architecture.md explains the rules under "Flow control".
+/// This type has no side effects. After each change, the caller completes the calls that `takeFinished` returns. When
+/// `deadline` has passed, the caller sends the result of `takeSubmissions`. docs/contributing/architecture.md explains
+/// the rules under "Flow control".
 ///
-/// An operation is sent again if its outcome is unknown or the leader has changed. It keeps its id, so the replicas apply it only once.
-/// If an earlier attempt may be in the Raft log, a rejection is reported as *unknown* (guarantee 3).
+/// An operation is sent again if its outcome is unknown or the leader has changed. It keeps its id, so the replicas
+/// apply it only once. If an earlier attempt may be in the Raft log, a rejection is reported as *unknown* (guarantee
+/// 3).
 package struct Outbox: Sendable {
-    /// These limits apply to each rank separately (see `Assessment.rank`), so claims never take the space of due renewals.
+    /// These limits apply to each rank separately (see `Assessment.rank`), so claims never take the space of due
+    /// renewals.
     package struct Limits: Sendable {
-        /// The maximum number of operations in flight. Further operations wait. The default fills three log entries, so that the leader can detect a backlog.
+        /// The maximum number of operations in flight. Further operations wait. The default fills three log entries, so
+        /// that the leader can detect a backlog.
         package var window = 12_288
-        /// Replaces `window` for operations that rank as claims; see `AdaptiveWindow`. A renewal cannot overtake claims that are already in sockets or log entries. So the outbox sends only as many claims as the cluster answers promptly.
+        /// Replaces `window` for operations that rank as claims; see `AdaptiveWindow`. A renewal cannot overtake claims
+        /// that are already in sockets or log entries. So the outbox sends only as many claims as the cluster answers
+        /// promptly.
         package var claimWindow = 64...4_096
         /// The memory of all open operations, in bytes. Accounts share it fairly.
         package var bytes = 48 << 20
@@ -37,11 +45,13 @@ package struct Outbox: Sendable {
     static let batchInterval = Duration.milliseconds(100)
     /// Replaces `batchInterval` for renewals with little spare time, such as those of Juju's units.
     private static let shortBatchInterval = Duration.milliseconds(20)
-    /// A `notAfter` that the outbox chooses is this much later than the deadline, so that the client can still repeat the operation.
+    /// A `notAfter` that the outbox chooses is this much later than the deadline, so that the client can still repeat
+    /// the operation.
     private static let retryWindow = Duration.seconds(5)
     private static let backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(1))
     private static let retryAfterMilliseconds: UInt64 = 500
-    /// A claim is refused when it has waited this long for the window, in addition to a few round trips in which the window can grow.
+    /// A claim is refused when it has waited this long for the window, in addition to a few round trips in which the
+    /// window can grow.
     private static let longestClaimWait = Duration.milliseconds(500)
 
     private struct Retry: Comparable {
@@ -61,7 +71,8 @@ package struct Outbox: Sendable {
     private var memory = OperationClass.allCases.map { _ in AccountUsage() }
     private var retries = Heap<Retry>()
     private var claimWindow: AdaptiveWindow
-    /// The times of the first and of the latest answer to a claim, during the current backlog of claims. Nil if there is no backlog. A change of the route resets this value.
+    /// The times of the first and of the latest answer to a claim, during the current backlog of claims. Nil if there
+    /// is no backlog. A change of the route resets this value.
     private var claimBacklog: (firstAnswer: Uptime, lastAnswer: Uptime)?
     private var sequentialCallers = SequentialCallers()
     private var random: SeededGenerator
@@ -117,7 +128,8 @@ package struct Outbox: Sendable {
     package mutating func add(_ new: AssessedCall, now: Uptime) {
         self.lastCall += 1
         var call = OpenCall(new, number: self.lastCall, now: now)
-        // The replica may be behind. It can still deny claims, unless it lacks a revoke that this controller has already confirmed to a client.
+        // The replica may be behind. It can still deny claims, unless it lacks a revoke that this controller has
+        // already confirmed to a client.
         let trustsReplica = self.route != nil && new.appliedIndex >= self.revokeIndex
         let wasIdle = call.batchedCaller.map { self.sequentialCallers.isIdle($0, now: now) } ?? true
         let isSequential = call.batchedCaller.map { self.sequentialCallers.begin($0, now: now) } ?? false
@@ -143,9 +155,13 @@ package struct Outbox: Sendable {
         self.store(call)
     }
 
-    /// Returns the latest time at which to send an operation. Due renewals and repeated candidacies wait for other operations, so that they share a message and a log entry.
+    /// Returns the latest time at which to send an operation. Due renewals and repeated candidacies wait for other
+    /// operations, so that they share a message and a log entry.
     ///
-    /// The delay counts from the previous message, so an idle controller adds no delay. Routine operations are sent ten times a second. Late renewals of idle callers are sent fifty times a second. For late renewals of a busy caller, the delay is proportional to the number of calls in the previous message. So a client that has fallen behind can catch up.
+    /// The delay counts from the previous message, so an idle controller adds no delay. Routine operations are sent ten
+    /// times a second. Late renewals of idle callers are sent fifty times a second. For late renewals of a busy caller,
+    /// the delay is proportional to the number of calls in the previous message. So a client that has fallen behind can
+    /// catch up.
     private func sendBy(_ entry: OpenCall.Entry, timeout: Duration, callerWasIdle: Bool) -> Uptime {
         let (remaining, isRoutine): (UInt64, Bool)
         switch entry.assessment.urgency {
@@ -159,7 +175,8 @@ package struct Outbox: Sendable {
         let whenBusy =
             min(longest, entry.assessment.isSession ? .seconds(1) : Self.batchInterval) * min(self.lastSend.calls, 50)
             / 50
-        // No allowance for an outdated global time is needed here. This delay applies only just after another message, whose log entry updates the global time.
+        // No allowance for an outdated global time is needed here. This delay applies only just after another message,
+        // whose log entry updates the global time.
         let shortest = min(min(.milliseconds(remaining), timeout) / 16, Self.shortBatchInterval)
         return self.lastSend.time
             + max(whenBusy, callerWasIdle ? shortest : .zero, isRoutine ? min(longest, Self.batchInterval) : .zero)
@@ -181,7 +198,8 @@ package struct Outbox: Sendable {
 
     // MARK: Sending
 
-    /// Sets the route to the leader. Operations that were sent to a former leader or wait for a retry are then sent again.
+    /// Sets the route to the leader. Operations that were sent to a former leader or wait for a retry are then sent
+    /// again.
     package mutating func setRoute(_ route: Route?) {
         guard exchange(&self.route, with: route) != route, let route else { return }
         let isNewLeader = exchange(&self.lastRoute, with: route)?.leads(to: route) != true
@@ -189,7 +207,8 @@ package struct Outbox: Sendable {
         self.claimBacklog = nil
         self.changeAllCalls { outbox, call in
             for position in call.entries.indices {
-                // Repeat only the operations that were sent to another controller, which may have failed. The local queue returns an outcome for every operation.
+                // Repeat only the operations that were sent to another controller, which may have failed. The local
+                // queue returns an outcome for every operation.
                 let isLost = isNewLeader && call.entries[position].phase == .sent(isLocal: false)
                 if isLost { call.entries[position].mayBeInLog = true }
                 if isLost || call.entries[position].phase == .paused { outbox.enqueue(position, of: &call) }
@@ -197,7 +216,8 @@ package struct Outbox: Sendable {
         }
     }
 
-    /// Ends overdue calls, and returns the submissions to send by `route` now. `receiver` must pass their outcomes to `receive`.
+    /// Ends overdue calls, and returns the submissions to send by `route` now. `receiver` must pass their outcomes to
+    /// `receive`.
     ///
     /// - Parameter globalTime: the global time of the local replica.
     package mutating func takeSubmissions(replyingTo receiver: ReplyReceiver, globalTime: GlobalTime, now: Uptime)
@@ -257,7 +277,8 @@ package struct Outbox: Sendable {
     private mutating func receive(_ outcome: OperationOutcome, _ ticket: Ticket, _ call: inout OpenCall, now: Uptime) {
         let (position, entry) = (ticket.position, call.entries[ticket.position])
         guard entry.isSent, ticket == call.ticket(position) else {
-            // This outcome belongs to an earlier attempt. Use it only if it contains a result, because a result is valid for all attempts.
+            // This outcome belongs to an earlier attempt. Use it only if it contains a result, because a result is
+            // valid for all attempts.
             if case .applied(let result, _) = outcome, !call.isTooLate(position, result) {
                 self.settle(position, of: &call, outcome)
             }
@@ -267,7 +288,8 @@ package struct Outbox: Sendable {
         switch outcome {
         case .applied(let result, _)
         where call.isTooLate(position, result) && !entry.mayBeInLog && !entry.hasClientNotAfter && entry.attempts <= 6:
-            // The replica was so far behind that the chosen `notAfter` was too early. None of the previous attempts can be applied, so it is safe to try again with a later `notAfter`.
+            // The replica was so far behind that the chosen `notAfter` was too early. None of the previous attempts can
+            // be applied, so it is safe to try again with a later `notAfter`.
             call.request.operations[position].notAfter = .zero
             call.outcomes[position] = .rejected(Rejection(.deadlineExceeded))
         case .unknown:
@@ -364,10 +386,13 @@ package struct Outbox: Sendable {
         self.sequentialCallers.removeIdle(now: now)
     }
 
-    /// Whether an operation that ranks as a claim has waited so long that it must be rejected. If a part of its call was already sent, the operation may wait until its deadline, unless that would delay the answer to a due renewal in the same call.
+    /// Whether an operation that ranks as a claim has waited so long that it must be rejected. If a part of its call
+    /// was already sent, the operation may wait until its deadline, unless that would delay the answer to a due renewal
+    /// in the same call.
     private func hasWaitedTooLong(_ entry: OpenCall.Entry, since added: Uptime, hasCallBegun: Bool) -> Bool {
         let wait = self.timeBehindClaims(of: entry, since: added)
-        // An early renewal must not wait among the claims until its lease ends. The holder's next attempt will rank as a due renewal.
+        // An early renewal must not wait among the claims until its lease ends. The holder's next attempt will rank as
+        // a due renewal.
         if let left = entry.leaseLeft, wait * 4 > left { return true }
         return !hasCallBegun && wait > Self.longestClaimWait + self.claimWindow.roundTrip * 4
     }
@@ -391,7 +416,8 @@ package struct Outbox: Sendable {
         }
     }
 
-    /// Calls `body` with the call that a ticket belongs to. Does nothing if the call has finished, or if the operation is no longer in `phase`.
+    /// Calls `body` with the call that a ticket belongs to. Does nothing if the call has finished, or if the operation
+    /// is no longer in `phase`.
     private mutating func change(
         _ ticket: Ticket,
         in phase: OpenCall.Phase? = nil,

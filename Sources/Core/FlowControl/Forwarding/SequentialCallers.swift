@@ -1,13 +1,16 @@
 import HoldfastUtilities
 
-/// Recognizes callers that wait for each answer before they make their next call. Delaying their calls for a batch would slow them down.
+/// Recognizes callers that wait for each answer before they make their next call. Delaying their calls for a batch
+/// would slow them down.
 ///
-/// Such a caller sends each call shortly after the previous answer, even if that answer was late. A caller that uses a timer behaves differently: its calls overlap if answers are slow, and its pauses get longer if answers are fast.
+/// Such a caller sends each call shortly after the previous answer, even if that answer was late. A caller that uses a
+/// timer behaves differently: its calls overlap if answers are slow, and its pauses get longer if answers are fast.
 struct SequentialCallers: Sendable {
     private struct Caller {
         var openCalls = 0
         var lastAnswer: Uptime?
-        /// How many calls in a row were made shortly after an answer, and the shortest pause between such an answer and the next call.
+        /// How many calls in a row were made shortly after an answer, and the shortest pause between such an answer and
+        /// the next call.
         var series = (count: 0, shortestPause: Outbox.batchInterval)
 
         func isIdle(now: Uptime) -> Bool {
@@ -22,7 +25,8 @@ struct SequentialCallers: Sendable {
 
     private var callers: [UInt64: Caller] = [:]
 
-    /// Whether a caller has no open call, and has not just received an answer. Briefly delaying its next call then delays none of its other calls.
+    /// Whether a caller has no open call, and has not just received an answer. Briefly delaying its next call then
+    /// delays none of its other calls.
     func isIdle(_ id: UInt64, now: Uptime) -> Bool { self.callers[id]?.isIdle(now: now) ?? true }
 
     /// Records a call, and returns whether its caller waits for each answer.

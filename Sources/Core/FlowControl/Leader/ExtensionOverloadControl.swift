@@ -18,7 +18,8 @@ struct ExtensionOverloadControl: Sendable {
     /// interval lasts `ThroughputEstimate.observationInterval`, and a window lasts half as long.
     private struct Measurement: Sendable {
         var accepted = 0
-        /// The estimated number of extensions that clients have asked for, including rejected ones. Retries do not count.
+        /// The estimated number of extensions that clients have asked for, including rejected ones. Retries do not
+        /// count.
         var requested = 0.0
         var proposed = 0
         /// How many extensions could have been proposed in this time.
@@ -119,7 +120,8 @@ struct ExtensionOverloadControl: Sendable {
         self.drainTime = drainTime
     }
 
-    /// Call this after the queue was idle for `time`. The extensions of all leases are then accepted until the next peak.
+    /// Call this after the queue was idle for `time`. The extensions of all leases are then accepted until the next
+    /// peak.
     mutating func idled(for time: Double) {
         self.setPaused(self.hasBucketLimit)
         self.currentDemand = 0

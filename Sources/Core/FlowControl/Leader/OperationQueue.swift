@@ -13,7 +13,8 @@ import HoldfastLeases
     package var extensions = 65_536
     package var claims = 32_768
     package var reads = 8_192
-    /// The number of stored results that all accounts share. It is a little below the number at which replicas reject all claims.
+    /// The number of stored results that all accounts share. It is a little below the number at which replicas reject
+    /// all claims.
     package var storedResults = LeaseLimits.storedResults / 64 * 47
     /// The limit for `LeaseState.bytes`. The entries in flight can exceed it.
     package var stateBytes = LeaseLimits.defaultStateBytes
@@ -45,8 +46,8 @@ import HoldfastLeases
     package let retryAfterMilliseconds: UInt32
 }
 
-/// The operations that wait for the next log entry. docs/contributing/architecture.md describes their order, the limits and the
-/// overload control.
+/// The operations that wait for the next log entry. docs/contributing/architecture.md describes their order, the limits
+/// and the overload control.
 ///
 /// The queue has no lock, so the caller must guard it. It also has no clock: `now` is always the time since boot.
 ///
@@ -84,10 +85,11 @@ import HoldfastLeases
 
     /// Removes and returns the operations for the next log entry, followed by all queued reads.
     ///
-    /// The log entry gets up to `limit` operations with up to `byteLimit` bytes in total. The first operation is included even if it is
-    /// larger than `byteLimit`.
+    /// The log entry gets up to `limit` operations with up to `byteLimit` bytes in total. The first operation is
+    /// included even if it is larger than `byteLimit`.
     ///
-    /// Call this only when Raft can accept another log entry. The queue estimates its throughput from the time between two calls.
+    /// Call this only when Raft can accept another log entry. The queue estimates its throughput from the time between
+    /// two calls.
     @inlinable package mutating func nextBatch(limit: Int, byteLimit: Int, now: Duration) -> [Payload] {
         do {
             // The constant `payloads` must go out of scope before the code below removes payloads from the array.

@@ -1,15 +1,16 @@
 import HoldfastFairness
 import HoldfastLeases
 
-// The cluster's admission policy: these functions decide whether a new operation is accepted. An operation that would have to wait
-// too long is rejected immediately, because that costs less than rejecting it later.
+// The cluster's admission policy: these functions decide whether a new operation is accepted. An operation that would
+// have to wait too long is rejected immediately, because that costs less than rejecting it later.
 extension OperationScheduler {
     /// An account with fewer operations than this in the queue is not rejected for the backlog of other accounts.
     /// Its claims are counted separately from its other operations.
     private static let guaranteedCount = 8
     /// The maximum number of due renewals and revokes in the queue for one tenure. Further ones rank as claims.
     private static let dueOperationsPerTenure = 4
-    /// How much longer than a claim an early renewal may be expected to wait and still be accepted, in seconds. So an account's claims are rejected before its early renewals.
+    /// How much longer than a claim an early renewal may be expected to wait and still be accepted, in seconds. So an
+    /// account's claims are rejected before its early renewals.
     private static let longestEarlyWait = 1.0
 
     /// Adds an operation to the queue and returns its slot. Throws a `QueueRejection` if the operation is not accepted.
@@ -65,7 +66,8 @@ extension OperationScheduler {
         }
     }
 
-    /// Whether a due renewal must be rejected to reduce the load. This is true if its account sends too many renewals and the bucket of its lease is not admitted.
+    /// Whether a due renewal must be rejected to reduce the load. This is true if its account sends too many renewals
+    /// and the bucket of its lease is not admitted.
     func sheds(_ operation: QueuedOperation) -> Bool {
         operation.sheddingBucket >= self.extensionControl.admittedBuckets
             && self.overloadedAccounts.contains(operation.account)
@@ -88,7 +90,8 @@ extension OperationScheduler {
     }
 
     private func hasSpace(forResultOf operation: QueuedOperation, rank: OperationClass) -> Bool {
-        // The space for results can already be full when a controller becomes the leader. Accounts with few operations must then still get a part of the space that the replicas keep in reserve.
+        // The space for results can already be full when a controller becomes the leader. Accounts with few operations
+        // must then still get a part of the space that the replicas keep in reserve.
         let unused = self.limits.storedResults - operation.assessment.storedResults - self.count
         let free = max(unused, (unused + self.limits.storedResults / 47) / 128)
         return self.results.hasSpace(for: operation.account, isDue: rank != .claim, free: free)

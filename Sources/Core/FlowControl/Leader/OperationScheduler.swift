@@ -23,7 +23,8 @@ import HoldfastLeases
     /// The bytes that the queued operations would add to the state.
     private(set) var addedBytes = 0
     var results = StoredResultShares()
-    /// The accounts whose due renewals have had to wait too long in the queue. `extensionControl` rejects renewals only for these accounts.
+    /// The accounts whose due renewals have had to wait too long in the queue. `extensionControl` rejects renewals only
+    /// for these accounts.
     var overloadedAccounts: Set<AccountID> = []
 
     var throughput = ThroughputEstimate()
@@ -60,8 +61,8 @@ import HoldfastLeases
         let slot = self.slots.insert(operation, rank: rank, at: self.now)
         var order = self.now
         if rank == .extend {
-            // After an overload, the queue can still contain many old renewals. A new one should not have to wait for all of
-            // them, so sort it as if its lease expired within one second.
+            // After an overload, the queue can still contain many old renewals. A new one should not have to wait for
+            // all of them, so sort it as if its lease expired within one second.
             let skipsBacklog =
                 self.extensionControl.isRecovering && Double(self.count(.extend)) > self.throughput.batchSize
             order += min(operation.leaseLeft ?? 0, skipsBacklog ? 1 : .infinity)

@@ -2,7 +2,9 @@ package import HoldfastLeases
 
 /// The log entries that a leader has proposed but not applied yet. Decides when the leader may propose another one.
 ///
-/// Operations need not wait for earlier entries, so they take one round trip even between distant controllers. With a backlog, only two entries are in flight: the controllers process one entry while their disks write the other. The remaining operations stay in the queue, where urgent operations can overtake others.
+/// Operations need not wait for earlier entries, so they take one round trip even between distant controllers. With a
+/// backlog, only two entries are in flight: the controllers process one entry while their disks write the other. The
+/// remaining operations stay in the queue, where urgent operations can overtake others.
 package struct Pipeline: Sendable {
     package struct Entry: Sendable {
         let tag: UInt64
@@ -11,7 +13,8 @@ package struct Pipeline: Sendable {
     }
 
     package static let mostEntries = 16
-    /// The leader collects operations for this long per entry in flight before it proposes another entry, because each entry costs messages and a disk write.
+    /// The leader collects operations for this long per entry in flight before it proposes another entry, because each
+    /// entry costs messages and a disk write.
     private static let spacing = Duration.milliseconds(4)
 
     private var entries: [Entry] = []

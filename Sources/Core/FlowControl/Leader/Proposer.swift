@@ -1,7 +1,8 @@
 package import HoldfastConsensus
 package import HoldfastLeases
 
-/// Decides when a leader proposes a log entry, which global time the entry has, and what the callers of a failed proposal receive.
+/// Decides when a leader proposes a log entry, which global time the entry has, and what the callers of a failed
+/// proposal receive.
 ///
 /// The Raft worker and the simulator both use it. All times come from the controller's own clock.
 package struct Proposer: Sendable {
@@ -15,7 +16,8 @@ package struct Proposer: Sendable {
 
     /// Computes the global time. Nil unless this controller serves as the leader.
     package private(set) var clock: ClockBase?
-    /// The answer to all queued operations while another controller is the leader. Without a leader, they stay in the queue.
+    /// The answer to all queued operations while another controller is the leader. Without a leader, they stay in the
+    /// queue.
     package private(set) var rejection: Rejection?
     /// Set this when the controller begins to stop. It then proposes nothing more.
     package var isDraining = false
@@ -39,7 +41,8 @@ package struct Proposer: Sendable {
 
     private var mayPropose: Bool { self.clock != nil && !self.isDraining }
 
-    /// Starts or stops the clock. Global time stops while there is no leader, so a new leader continues from `globalTime`, the time of its lease state.
+    /// Starts or stops the clock. Global time stops while there is no leader, so a new leader continues from
+    /// `globalTime`, the time of its lease state.
     package mutating func statusChanged(
         _ status: NodeStatus,
         members: ClusterConfiguration,
@@ -56,13 +59,15 @@ package struct Proposer: Sendable {
         self.rejection = otherLeader.map { Rejection(.notLeader, leader: $0) }
     }
 
-    /// Returns the earliest time for an entry with queued operations. Nil if there are none, or if they must wait for another event.
+    /// Returns the earliest time for an entry with queued operations. Nil if there are none, or if they must wait for
+    /// another event.
     package func nextProposal(queued: Int) -> Duration? {
         guard self.mayPropose, queued > 0 else { return nil }
         return self.pipeline.nextProposal(queued: queued, limit: self.operationLimit)
     }
 
-    /// Returns an entry for submissions from the queue, or nil if there are none. Call this only when `nextProposal` allows it.
+    /// Returns an entry for submissions from the queue, or nil if there are none. Call this only when `nextProposal`
+    /// allows it.
     ///
     /// - Parameter date: the wall clock, in milliseconds since 1970.
     package mutating func propose(_ waiting: SubmissionBatch, now: Duration, date: UInt64) -> Proposal? {
@@ -70,7 +75,8 @@ package struct Proposer: Sendable {
         return waiting.submissions.isEmpty ? nil : self.add(waiting, clock: clock, now: now, date: date)
     }
 
-    /// Returns an empty entry, so that global time advances and leases expire. Returns nil while another entry is in flight, because that entry also advances the time.
+    /// Returns an empty entry, so that global time advances and leases expire. Returns nil while another entry is in
+    /// flight, because that entry also advances the time.
     package mutating func tick(now: Duration, date: UInt64) -> Proposal? {
         guard let clock = self.clock, self.mayPropose, self.isIdle else { return nil }
         return self.add(SubmissionBatch(), clock: clock, now: now, date: date)
@@ -105,7 +111,8 @@ package struct Proposer: Sendable {
         return ReplyBatcher(outcome, to: self.pipeline.remove(tag)?.submissions ?? [])
     }
 
-    /// Ends all proposals because Raft stops, and returns the replies to their callers. Another leader may still commit the entries.
+    /// Ends all proposals because Raft stops, and returns the replies to their callers. Another leader may still commit
+    /// the entries.
     package mutating func stop() -> ReplyBatcher {
         self.clock = nil
         return ReplyBatcher(.unknown(Rejection(.stopping)), to: self.pipeline.removeAll())

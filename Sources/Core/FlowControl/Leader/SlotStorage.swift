@@ -19,7 +19,8 @@ struct SlotStorage: Sendable {
     private var deadlines: ContiguousArray<Double> = []
 
     subscript(slot: Int) -> Slot {
-        // Do not use `_read`. With it, a debug build by Swift 6.3.1 read a field of the slot after freeing the yielded copy.
+        // Do not use `_read`. With it, a debug build by Swift 6.3.1 read a field of the slot after freeing the yielded
+        // copy.
         get { self.slots[slot] }
         _modify { yield &self.slots[slot] }
     }

@@ -1,9 +1,11 @@
 import HoldfastFairness
 import HoldfastLeases
 
-/// Divides the replicas' space for results among the accounts. Otherwise one account could fill the space, and the replicas would reject the operations of all accounts.
+/// Divides the replicas' space for results among the accounts. Otherwise one account could fill the space, and the
+/// replicas would reject the operations of all accounts.
 ///
-/// The replicated state does not record accounts. So the leader counts the operations that it has accepted, until their results expire.
+/// The replicated state does not record accounts. So the leader counts the operations that it has accepted, until their
+/// results expire.
 struct StoredResultShares: Sendable {
     private var usage = AccountUsage()
     /// The part of `usage` that expires in each second since boot.

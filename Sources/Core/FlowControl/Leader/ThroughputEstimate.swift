@@ -5,7 +5,8 @@ struct ThroughputEstimate: Sendable {
     /// The average time from one batch to the next while operations wait. It is 0 before the first measurement.
     private(set) var measuredCommitInterval = 0.0
     /// The estimated number of operations in a full batch. It is calculated from the limits of a batch and the average
-    /// size of an operation. With the initial value, an idle queue accepts a call of 1,000 claims, which is the maximum.
+    /// size of an operation. With the initial value, an idle queue accepts a call of 1,000 claims, which is the
+    /// maximum.
     private(set) var batchSize = 512.0
     /// The average number of operations in a batch, not counting claims.
     private var otherOperations = 0.0
@@ -42,8 +43,8 @@ struct ThroughputEstimate: Sendable {
         Double(count) / max(perBatch, 1) * self.commitInterval
     }
 
-    /// Call this when the queue was idle for some time. Resets all estimates except the size of a full batch, which does not
-    /// depend on the load.
+    /// Call this when the queue was idle for some time. Resets all estimates except the size of a full batch, which
+    /// does not depend on the load.
     mutating func idled() {
         let batchSize = self.batchSize
         self = ThroughputEstimate()

@@ -1,6 +1,8 @@
-/// How urgent an operation is and what it costs, according to one replica. This affects only when the operation is proposed, and never its result.
+/// How urgent an operation is and what it costs, according to one replica. This affects only when the operation is
+/// proposed, and never its result.
 ///
-/// An operation is *due* if it renews a lease after a quarter of its duration, revokes a held lease, or belongs to the controllers. Any other operation ranks as a claim, because a client can send any number of such operations.
+/// An operation is *due* if it renews a lease after a quarter of its duration, revokes a held lease, or belongs to the
+/// controllers. Any other operation ranks as a claim, because a client can send any number of such operations.
 package struct Assessment: Sendable, Hashable {
     /// Whether an operation can wait for others, to share a message and a log entry with them.
     package enum Urgency: Sendable, Hashable {
@@ -26,7 +28,8 @@ package struct Assessment: Sendable, Hashable {
     package var isSession = false
     /// For a renewal or a revoke, the token of the tenure. Otherwise 0.
     package var token: UInt64 = 0
-    /// `addedBytes` is how many bytes the operation would add to the state. `stateBytes` is the current size of the state.
+    /// `addedBytes` is how many bytes the operation would add to the state. `stateBytes` is the current size of the
+    /// state.
     package var addedBytes = 0
     package var stateBytes = 0
 
@@ -60,7 +63,8 @@ extension LeaseState {
     package func assess(_ operation: LeaseOperation?) -> Assessment {
         var assessment = Assessment(operation)
         guard let operation, let key = operation.command.key else { return assessment }
-        // Only claims and extensions of the controllers' own leases are always due. Pins and revokes of these leases are assessed as usual, because operators can send them too.
+        // Only claims and extensions of the controllers' own leases are always due. Pins and revokes of these leases
+        // are assessed as usual, because operators can send them too.
         guard !(key.isSingularController && operation.kind.requestsLease) else { return assessment }
         assessment.isDue = false
         assessment.storedResults = self.results.count
@@ -73,7 +77,8 @@ extension LeaseState {
         let lease = self.table.leases[slot]
         let isHolder = operation.holder.map { self.table.isHeld(slot, by: $0) } ?? true
         if operation.kind == .revoke || operation.kind == .claim && !isHolder {
-            // Replicas may have to search all candidates. The extra size limits the time that they need for one log entry.
+            // Replicas may have to search all candidates. The extra size limits the time that they need for one log
+            // entry.
             assessment.bytes += 8 * (self.table.candidates.byLease[key]?.count ?? 0)
         }
         if !isHolder, case .candidate(_, let holder, _, _, requestsHandover: false) = operation.command,
@@ -82,7 +87,8 @@ extension LeaseState {
             assessment.urgency = .routine(self.remaining(end))
         }
         guard isHolder, operation.token?.rawValue ?? lease.token == lease.token else { return assessment }
-        // An operation that changes nothing must not count as due. Otherwise a client could send it any number of times with a high priority.
+        // An operation that changes nothing must not count as due. Otherwise a client could send it any number of times
+        // with a high priority.
         guard self.canTakeEffect(operation, on: key, slot) else { return assessment }
         (assessment.isDue, assessment.token) = (operation.kind == .revoke, lease.token)
         guard let requested = operation.command.milliseconds, requested > 0, !lease.isInSession, !lease.isRevoking
@@ -91,7 +97,8 @@ extension LeaseState {
         let remaining = self.remaining(lease.end)
         (assessment.operationClass, assessment.remainingMilliseconds) = (.extend, remaining)
         assessment.isSession = key.isSession
-        // When an overloaded cluster grants longer extensions, holders renew while more time is left. Claims and sessions never get longer grants.
+        // When an overloaded cluster grants longer extensions, holders renew while more time is left. Claims and
+        // sessions never get longer grants.
         let percent = operation.kind == .extend && !key.isSession ? self.durationPercent : 100
         assessment.isDue = remaining * 400 / 3 / requested <= percent
         if assessment.isDue, lease.token <= self.tokenBySecond.previous.rawValue {

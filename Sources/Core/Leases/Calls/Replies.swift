@@ -60,7 +60,8 @@ extension [Submission] {
     /// Gives all submissions the same outcome.
     package func reply(_ outcome: OperationOutcome) { ReplyBatcher(outcome, to: self).flush() }
 
-    /// Delivers the results of the log entry at `index`. `results` has one element for each submission that is not a read.
+    /// Delivers the results of the log entry at `index`. `results` has one element for each submission that is not a
+    /// read.
     package func reply(_ results: [OperationResult], index: UInt64) {
         var batcher = ReplyBatcher()
         var results = results.makeIterator()

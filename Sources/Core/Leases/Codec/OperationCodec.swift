@@ -1,4 +1,5 @@
-// An operation is encoded as its id, its `notAfter`, its token or 0, and its command. A command begins with one byte for its kind.
+// An operation is encoded as its id, its `notAfter`, its token or 0, and its command. A command begins with one byte
+// for its kind.
 
 extension LeaseOperation {
     /// The size of the shortest encoded operation, in bytes.

@@ -56,7 +56,8 @@ extension LeaseState {
     /// that the state can apply log entries in the meantime.
     package func encodedSnapshot() -> [UInt8] {
         var bytes: [UInt8] = []
-        // Reserve more than is usually needed. Unused pages take no memory, but a growing array briefly needs two copies.
+        // Reserve more than is usually needed. Unused pages take no memory, but a growing array briefly needs two
+        // copies.
         bytes.reserveCapacity(
             1_024 + self.bytes + 2_048 * self.history.entries.count + 512 * self.accounts.count + 32
                 * self.results.count

@@ -1,8 +1,9 @@
-// A candidate waits for a held lease, and gets it with the log entry that ends the current tenure. A standby is a candidate that has named
-// this tenure. Its candidacy can be long, because it is shortened when the tenure ends.
+// A candidate waits for a held lease, and gets it with the log entry that ends the current tenure. A standby is a
+// candidate that has named this tenure. Its candidacy can be long, because it is shortened when the tenure ends.
 
 extension LeaseState {
-    /// Makes a client a candidate for a held lease. A client that already is a candidate keeps its position. Returns nil on success, and otherwise the reason for the rejection.
+    /// Makes a client a candidate for a held lease. A client that already is a candidate keeps its position. Returns
+    /// nil on success, and otherwise the reason for the rejection.
     mutating func addCandidate(
         _ holder: Holder,
         for key: LeaseKey,
@@ -21,7 +22,8 @@ extension LeaseState {
         var candidate = Candidate(holder: holder, end: limit, priority: priority, isStandby: isStandby)
         if let (index, old) = self.table.candidates.find(holder, for: key) {
             if self.tenureEnd(of: old) != nil {
-                // An older, short candidacy can arrive late. It must not shorten the long candidacy of a standby, which would then lose its position.
+                // An older, short candidacy can arrive late. It must not shorten the long candidacy of a standby, which
+                // would then lose its position.
                 if old.isStandby, case .time(let oldEnd) = old.end, case .time(let newEnd) = limit, newEnd < oldEnd {
                     (candidate.end, candidate.isStandby) = (old.end, true)
                 }
@@ -48,7 +50,8 @@ extension LeaseState {
         if priority > lease.priority, !lease.isRevoking, !lease.isPinned { self.markRevoking(slot) }
     }
 
-    /// Grants a free lease to the candidate with the highest priority. If several candidates have that priority, the one that has waited longest gets the lease.
+    /// Grants a free lease to the candidate with the highest priority. If several candidates have that priority, the
+    /// one that has waited longest gets the lease.
     mutating func grantToBestCandidate(_ key: LeaseKey) {
         guard self.table.candidates.count > 0 else { return }
         self.removeEndedCandidacies(for: key)
@@ -67,7 +70,8 @@ extension LeaseState {
         )
     }
 
-    /// How long the tenure of a candidate would last if it began now: as long as its candidacy. Nil if the candidacy has ended.
+    /// How long the tenure of a candidate would last if it began now: as long as its candidacy. Nil if the candidacy
+    /// has ended.
     func tenureEnd(of candidate: Candidate) -> TenureEnd? {
         switch candidate.end {
         case .time(let end): return end > self.globalTime.milliseconds ? .time(end) : nil

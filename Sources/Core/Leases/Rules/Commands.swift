@@ -86,7 +86,8 @@ extension LeaseState {
         return StoredOutcome(.granted, token: lease.token)
     }
 
-    /// During an overload, extensions get more time than requested, except those of sessions and of the controllers' own leases.
+    /// During an overload, extensions get more time than requested, except those of sessions and of the controllers'
+    /// own leases.
     private func grantedDuration(of key: LeaseKey, requested: UInt64) -> UInt64 {
         guard self.durationPercent > 100, !key.isSession, !key.isSingularController else { return requested }
         return min(requested * UInt64(self.durationPercent) / 100, LeaseLimits.longest)
@@ -130,7 +131,8 @@ extension LeaseState {
 }
 
 extension LeaseCommand {
-    /// Checks the names, the duration and the priority. Returns a message about the first rule that is violated, or nil.
+    /// Checks the names, the duration and the priority. Returns a message about the first rule that is violated, or
+    /// nil.
     var violation: String? {
         if let violation = self.key.flatMap(LeaseLimits.violation(of:)) { return violation }
         switch self {

@@ -1,6 +1,6 @@
 extension LeaseState {
-    /// Describes the first invariant of the state that is violated, or returns nil. This reads the whole state, so only tests and the
-    /// simulator call it.
+    /// Describes the first invariant of the state that is violated, or returns nil. This reads the whole state, so only
+    /// tests and the simulator call it.
     package var violatedInvariant: String? {
         var tokens: Set<UInt64> = []
         var violations: [String] = []

@@ -4,7 +4,8 @@ extension LeaseState {
     /// Applies one log entry. Returns a result for each operation, and an event for each lease that got or lost its
     /// holder, both in order.
     ///
-    /// Global time first advances to the time of the entry, and leases expire. Then the operations are applied in order.
+    /// Global time first advances to the time of the entry, and leases expire. Then the operations are applied in
+    /// order.
     ///
     /// - Parameter answering: whether to return the results. Pass false if this controller does not reply to the
     ///   callers. `results` is then empty.
@@ -38,7 +39,8 @@ extension LeaseState {
         self.apply(try LeaseBatch(decoding: bytes), answering: answering)
     }
 
-    /// Raises `lastToken` in a new cluster to the number of microseconds since 1970. The same files may have started an earlier cluster, whose tokens must not be used again.
+    /// Raises `lastToken` in a new cluster to the number of microseconds since 1970. The same files may have started an
+    /// earlier cluster, whose tokens must not be used again.
     ///
     /// - Parameter date: the leader's wall clock, in milliseconds since 1970.
     private mutating func startTokens(at date: UInt64) {
@@ -46,10 +48,12 @@ extension LeaseState {
         self.lastToken = max(self.lastToken, FencingToken(min(date, FencingToken.largest / 2_000) * 1_000))
     }
 
-    /// Advances global time, unless it is already later. Then ends the leases whose time has passed, sorted by end and by token.
+    /// Advances global time, unless it is already later. Then ends the leases whose time has passed, sorted by end and
+    /// by token.
     ///
-    /// A lease expires only when global time is *later* than its end, because the times in log entries are rounded down to
-    /// milliseconds. If more than `LeaseLimits.expiriesPerBatch` leases must end, the others follow with the next entries.
+    /// A lease expires only when global time is *later* than its end, because the times in log entries are rounded down
+    /// to milliseconds. If more than `LeaseLimits.expiriesPerBatch` leases must end, the others follow with the next
+    /// entries.
     private mutating func advanceTime(to clock: GlobalTime) {
         let previous = exchange(&self.globalTime, with: max(self.globalTime, clock))
         let now = self.globalTime.milliseconds
@@ -60,7 +64,9 @@ extension LeaseState {
         }
         self.results.removeExpired(now: now)
         self.table.advance(to: now)
-        // First continue to end the sessions that expired or were revoked in earlier entries. A replica that has restored a snapshot finds these sessions in the expiry queue again, so all replicas must handle them before other leases.
+        // First continue to end the sessions that expired or were revoked in earlier entries. A replica that has
+        // restored a snapshot finds these sessions in the expiry queue again, so all replicas must handle them before
+        // other leases.
         self.continueEndingSessions()
         while self.events.count < LeaseLimits.expiriesPerBatch, let slot = self.table.firstExpired(before: now) {
             precondition(

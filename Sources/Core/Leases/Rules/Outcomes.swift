@@ -22,7 +22,8 @@ extension LeaseState {
             return .stored(known.outcome)
         }
         guard notAfter >= self.globalTime else {
-            // A late `resolve` always gets `expired`. The client would mistake `forgotten` for the outcome of the operation that the `resolve` asks about.
+            // A late `resolve` always gets `expired`. The client would mistake `forgotten` for the outcome of the
+            // operation that the `resolve` asks about.
             return .unstored(
                 operation.kind == .resolve || self.isStillStored(notAfter) ? .expired : .resolved(.forgotten)
             )

@@ -8,7 +8,9 @@ extension LeaseState {
         self.continueEndingSessions()
     }
 
-    /// Ends the leases of sessions that have ended, and then these sessions themselves. Stops when there are `LeaseLimits.expiriesPerBatch` events, and continues with the next log entry. The leases that remain until then already count as free.
+    /// Ends the leases of sessions that have ended, and then these sessions themselves. Stops when there are
+    /// `LeaseLimits.expiriesPerBatch` events, and continues with the next log entry. The leases that remain until then
+    /// already count as free.
     mutating func continueEndingSessions() {
         while self.events.count < LeaseLimits.expiriesPerBatch, let session = self.table.endingSessions.min {
             let isRevoked = self.table.sessions[session.slot]?.isRevoked == true
@@ -21,7 +23,8 @@ extension LeaseState {
         }
     }
 
-    /// Ends a lease if its session has ended. Call this before an operation, so that the operation finds the lease free even if `continueEndingSessions` has not reached the lease yet.
+    /// Ends a lease if its session has ended. Call this before an operation, so that the operation finds the lease free
+    /// even if `continueEndingSessions` has not reached the lease yet.
     mutating func endTenureIfSessionHasEnded(_ key: LeaseKey) {
         guard !self.table.endingSessions.isEmpty, let slot = self.table.slot(of: key),
             let session = self.table.endedSession(of: slot)
@@ -37,8 +40,8 @@ extension LeaseState {
         }
     }
 
-    /// Call this when a lease is taken away from its holder. If the lease is in a session, the new version tells the holder to
-    /// check its leases; see `SessionRecord.version`.
+    /// Call this when a lease is taken away from its holder. If the lease is in a session, the new version tells the
+    /// holder to check its leases; see `SessionRecord.version`.
     mutating func changeSessionVersion(afterLossOf slot: Int) {
         guard let session = self.table.leases[slot].session else { return }
         self.lastToken.rawValue += 1

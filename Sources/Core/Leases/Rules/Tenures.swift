@@ -9,8 +9,8 @@ extension LeaseState {
         case session(Int)
     }
 
-    /// Returns the end of a tenure that would begin now. With the duration 0, it lasts as long as the holder's session, and the result
-    /// is nil if there is no such session.
+    /// Returns the end of a tenure that would begin now. With the duration 0, it lasts as long as the holder's session,
+    /// and the result is nil if there is no such session.
     func tenureEnd(for holder: Holder, of key: LeaseKey, milliseconds: UInt64) -> TenureEnd? {
         guard milliseconds == 0 else {
             return .time(self.globalTime.advanced(byMilliseconds: milliseconds).milliseconds)
@@ -53,8 +53,8 @@ extension LeaseState {
         self.grantToBestCandidate(key)
     }
 
-    /// Records that a lease was revoked by an operator or for a better candidate. The holder cannot extend it any more, but keeps it
-    /// until the granted time has passed.
+    /// Records that a lease was revoked by an operator or for a better candidate. The holder cannot extend it any more,
+    /// but keeps it until the granted time has passed.
     mutating func markRevoking(_ slot: Int) {
         self.newlyRevoking.append(self.table.key(self.table.leases[slot].session ?? slot))
         self.changeSessionVersion(afterLossOf: slot)

@@ -30,7 +30,8 @@ package struct OldToken: Sendable, Hashable, Codable {
 package struct StoredModel: Sendable, Hashable, Codable {
     /// The UUID that identifies the model in the keys of its leases.
     package var uuid: String
-    /// Identifies the model in the `models` of an account. The first model has the number 0. A number is never used again, so access to a removed model does not apply to a new model.
+    /// Identifies the model in the `models` of an account. The first model has the number 0. A number is never used
+    /// again, so access to a removed model does not apply to a new model.
     package var number: UInt64
     /// Tenures up to this token belong to a removed model with the same UUID.
     package var tokensAbove: UInt64

@@ -137,8 +137,8 @@ struct DeduplicationTable: Sendable {
         return self.firstInterval &+ UInt64(bitPattern: Int64(distance))
     }
 
-    /// Stores an entry in a block of the interval in which it expires. The position of the entry consists of the index of
-    /// the block and the index within the block.
+    /// Stores an entry in a block of the interval in which it expires. The position of the entry consists of the index
+    /// of the block and the index within the block.
     private mutating func store(_ entry: Entry) {
         let lastInterval = self.lastInterval(of: entry)
         // This loop adds at most about 2,000 intervals, because the caller has checked that `notAfter` is not far ahead
@@ -220,7 +220,8 @@ struct DeduplicationTable: Sendable {
 
 extension DeduplicationTable {
     /// Stores up to 256 entries. An entry needs 16 bytes if its id differs from the previous entry's only in the lowest
-    /// byte. This is usual if a controller or the client library has chosen the ids of a bulk call. An entry with a random id needs 32 bytes.
+    /// byte. This is usual if a controller or the client library has chosen the ids of a bulk call. An entry with a
+    /// random id needs 32 bytes.
     private struct Block: RandomAccessCollection, Sendable {
         private struct Record {
             var outcome: StoredOutcome
@@ -232,7 +233,8 @@ extension DeduplicationTable {
         }
 
         private var records: ContiguousArray<Record> = []
-        /// The ids of the entries, with 0 in the lowest byte. Consecutive entries with the same base id store it only once.
+        /// The ids of the entries, with 0 in the lowest byte. Consecutive entries with the same base id store it only
+        /// once.
         private var baseIDs: ContiguousArray<OperationID> = []
 
         var startIndex: Int { 0 }

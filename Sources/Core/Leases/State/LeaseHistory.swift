@@ -57,14 +57,16 @@ package struct LeaseHistory: Sendable {
         self.entries.append(Entry(event: event, date: date, isRelease: isRelease))
     }
 
-    /// Removes entries until `keptEntries` remain. Each model gets an equal share. Within a model, the latest tenure of each lease has the highest priority to be kept, then the second latest, and so on.
+    /// Removes entries until `keptEntries` remain. Each model gets an equal share. Within a model, the latest tenure of
+    /// each lease has the highest priority to be kept, then the second latest, and so on.
     private mutating func makeSpace() {
         var counts: [UInt64: Int] = [:]
         var models: [String: [(depth: Int, index: Int)]] = [:]
         for index in self.entries.indices.reversed() {
             let key = self.entries[index].event.key
             let hash = key.stableHash
-            // A tenure has two entries. Sessions have the lowest priority, because each session has a new name and would always count as a latest tenure.
+            // A tenure has two entries. Sessions have the lowest priority, because each session has a new name and
+            // would always count as a latest tenure.
             models[key.model, default: []].append((key.isSession ? .max : counts[hash, default: 0] / 2, index))
             counts[hash, default: 0] += 1
         }
@@ -75,7 +77,8 @@ package struct LeaseHistory: Sendable {
         self.entries = kept.map(\.index).sorted().map { self.entries[$0] }
     }
 
-    /// When the tenure with this token began, in milliseconds since 1970. Uses a binary search, because the claims are sorted by their tokens.
+    /// When the tenure with this token began, in milliseconds since 1970. Uses a binary search, because the claims are
+    /// sorted by their tokens.
     package func start(of token: FencingToken) -> UInt64? {
         var range = self.entries.indices
         search: while !range.isEmpty {

@@ -1,8 +1,9 @@
 extension LeaseState {
     /// Returns the first state of a new cluster that is restored from this one.
     ///
-    /// Leases keep their holders and their remaining time, but get new tokens, because later holders may have used larger ones than
-    /// those in this state. Pins and accounts are kept. Sessions, candidates, old tokens and the outcomes of operations are not.
+    /// Leases keep their holders and their remaining time, but get new tokens, because later holders may have used
+    /// larger ones than those in this state. Pins and accounts are kept. Sessions, candidates, old tokens and the
+    /// outcomes of operations are not.
     ///
     /// - Parameters:
     ///   - tokensAbove: all tokens will be larger than this one, and than all tokens of this state.

@@ -1,8 +1,9 @@
 import HeapModule
 package import HoldfastUtilities
 
-/// All held leases, all pins, the accounts, and the results of recent operations. Every controller has a copy of this state. Two
-/// controllers that have applied the same log entries have the same state, except for the properties that snapshots omit.
+/// All held leases, all pins, the accounts, and the results of recent operations. Every controller has a copy of this
+/// state. Two controllers that have applied the same log entries have the same state, except for the properties that
+/// snapshots omit.
 ///
 /// The state changes only when a log entry is applied. It never reads a clock. Copying the state is cheap, and the copy
 /// can be read on another thread.
@@ -16,11 +17,13 @@ package struct LeaseState: Sendable {
     var results = DeduplicationTable()
     package internal(set) var history = LeaseHistory()
     package internal(set) var accounts = AccountTable()
-    /// The cluster adds this number to the log index in each cursor of a watch, so that the cursors of two clusters differ.
+    /// The cluster adds this number to the log index in each cursor of a watch, so that the cursors of two clusters
+    /// differ.
     package internal(set) var cursorBase: UInt64 = 0
     /// A secret, so that a client cannot compute the id under which an operation of another model is stored.
     var salt: UInt64 = 0
-    /// Whether the log entry that is being applied marks grants to candidates as unconfirmed; see `LeaseTable.unconfirmed`.
+    /// Whether the log entry that is being applied marks grants to candidates as unconfirmed; see
+    /// `LeaseTable.unconfirmed`.
     var grantsNeedConfirmation = false
     /// The events of the log entry that is being applied. Empty between entries.
     var events: [LeaseEvent] = []
@@ -29,12 +32,13 @@ package struct LeaseState: Sendable {
     /// Statistics about extensions: how much time was left when a lease was extended, in seconds. Each controller
     /// collects its own values, and snapshots do not contain them.
     package internal(set) var extensionSlack = Distribution(bounds: Distribution.leaseSeconds)
-    /// The leases that the latest log entry has marked as revoking, or the sessions of these leases. Snapshots omit this.
+    /// The leases that the latest log entry has marked as revoking, or the sessions of these leases. Snapshots omit
+    /// this.
     package internal(set) var newlyRevoking: [LeaseKey] = []
     /// The `LeaseBatch.durationPercent` of the latest entry with operations. Snapshots do not contain it.
     var durationPercent = 100
-    /// The values of `lastToken` at the beginning of the current and of the previous second of global time. A tenure with a larger token than
-    /// `previous` has only just begun. Snapshots do not contain them.
+    /// The values of `lastToken` at the beginning of the current and of the previous second of global time. A tenure
+    /// with a larger token than `previous` has only just begun. Snapshots do not contain them.
     var tokenBySecond = (current: FencingToken(0), previous: FencingToken(0))
 
     /// Creates the state that a new cluster has before the first log entry. All fencing tokens of the cluster will be
@@ -133,10 +137,11 @@ extension LeaseState {
     /// Returns up to `limit` held leases, sorted by key. The other arguments select leases by their namespace, their
     /// model and the beginning of their name (`prefix`). With `after`, only leases with a larger key are returned.
     ///
-    /// The time is proportional to the size of the result, plus one search for each namespace of the model. For a long list, call
-    /// this on a `frozen` copy in another thread, so that this state can apply log entries in the meantime.
+    /// The time is proportional to the size of the result, plus one search for each namespace of the model. For a long
+    /// list, call this on a `frozen` copy in another thread, so that this state can apply log entries in the meantime.
     ///
-    /// With `search`, this method can read all leases of the model. It then calls `shouldStop` regularly, and returns an incomplete list if `shouldStop` returns true.
+    /// With `search`, this method can read all leases of the model. It then calls `shouldStop` regularly, and returns
+    /// an incomplete list if `shouldStop` returns true.
     package func list(
         namespace: String? = nil,
         model: String? = nil,
@@ -232,7 +237,8 @@ package struct FrozenState: Sendable {
     /// Returns the entities that pin a lease; see `LeaseState.pins`.
     package func pins(_ key: LeaseKey) -> [String] { self.state.pins(key) }
 
-    /// Returns the keys that have pins, whether their leases are held or free, in any order. This method reads all pins of the model.
+    /// Returns the keys that have pins, whether their leases are held or free, in any order. This method reads all pins
+    /// of the model.
     package func pinnedKeys(namespace: String?, model: String?, prefix: String, after: LeaseKey?) -> [LeaseKey] {
         let keys = model.map { self.state.table.pinnedKeysByModel[$0] ?? [] } ?? Set(self.state.table.pins.keys)
         return keys.filter { key in

@@ -12,12 +12,13 @@ struct LeaseRecord: Sendable {
     private static let inSession: UInt64 = 1 << 60
     private static let priorityShift: UInt64 = 53
 
-    /// The fencing token in the lower 53 bits, then seven bits for the priority, and the flags in the highest four bits.
+    /// The fencing token in the lower 53 bits, then seven bits for the priority, and the flags in the highest four
+    /// bits.
     private var word: UInt64
     /// The last millisecond of the granted time, as global time.
     ///
-    /// If the lease lasts as long as a session, this is the slot of the session instead. In a free slot of `LeaseTable`,
-    /// it is the number of the next free slot.
+    /// If the lease lasts as long as a session, this is the slot of the session instead. In a free slot of
+    /// `LeaseTable`, it is the number of the next free slot.
     var end: UInt64
     /// Identifies the lease's namespace and model; see `NamespaceModelTable`.
     var group: UInt32
@@ -116,8 +117,8 @@ struct LeaseTable: Sendable {
         }
     }
 
-    /// Returns the position in `sorted` at which a lease is stored, or must be inserted. This is faster if `group` is the number of the
-    /// key's namespace and model.
+    /// Returns the position in `sorted` at which a lease is stored, or must be inserted. This is faster if `group` is
+    /// the number of the key's namespace and model.
     private func position(of key: LeaseKey, group: UInt32?) -> SortedSlots.Position {
         key.name.withBytes { name in
             self.sorted.position { slot in
@@ -273,8 +274,8 @@ struct LeaseTable: Sendable {
     /// Whether leases can be added to the session in `slot`.
     func isOpenSession(_ slot: Int) -> Bool { !self.leases[slot].isRevoking && !self.isEndingSession(slot) }
 
-    /// Returns the slot of the session to which a holder's instance belongs. Nil if the session has ended, if an operator
-    /// has revoked it, or if the holder has no instance.
+    /// Returns the slot of the session to which a holder's instance belongs. Nil if the session has ended, if an
+    /// operator has revoked it, or if the holder has no instance.
     func session(of holder: Holder, model: String) -> Int? {
         guard let instance = holder.instance,
             let slot = self.slot(of: LeaseKey(namespace: LeaseNamespace.session, model: model, name: instance))
@@ -290,8 +291,8 @@ struct LeaseTable: Sendable {
         return session
     }
 
-    /// The version of the session that this lease is or belongs to. 0 if there is none, or if the session has never contained
-    /// a lease.
+    /// The version of the session that this lease is or belongs to. 0 if there is none, or if the session has never
+    /// contained a lease.
     func sessionVersion(of slot: Int) -> UInt64 {
         let lease = self.leases[slot]
         return self.sessions[lease.isInSession ? Int(lease.end) : slot]?.version ?? 0

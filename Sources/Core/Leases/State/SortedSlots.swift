@@ -1,7 +1,7 @@
 /// The slots of all leases, sorted by their keys. The caller compares the keys, because this type does not store them.
 ///
-/// The slots are stored in short arrays, like the leaves of a B-tree. So a change moves few of them, and a copy shares all
-/// unchanged arrays with the original.
+/// The slots are stored in short arrays, like the leaves of a B-tree. So a change moves few of them, and a copy shares
+/// all unchanged arrays with the original.
 struct SortedSlots: Sendable {
     /// A position is valid until the next call of `insert` or `remove`.
     typealias Position = (leaf: Int, index: Int)
@@ -10,7 +10,8 @@ struct SortedSlots: Sendable {
 
     /// None of these arrays is empty.
     private var leaves: [[UInt32]] = []
-    /// The position of the latest insertion or removal. `position` first tries the position after it, because leases with consecutive names often change together.
+    /// The position of the latest insertion or removal. `position` first tries the position after it, because leases
+    /// with consecutive names often change together.
     private var last = (leaf: 0, index: 0)
 
     mutating func insert(_ slot: Int, at position: Position) {
@@ -44,8 +45,8 @@ struct SortedSlots: Sendable {
         }
     }
 
-    /// Returns the position of the first slot for which `isBefore` returns false, or the end. `isBefore` must return whether the key
-    /// in a slot is smaller than the wanted one.
+    /// Returns the position of the first slot for which `isBefore` returns false, or the end. `isBefore` must return
+    /// whether the key in a slot is smaller than the wanted one.
     @inline(__always)
     func position(_ isBefore: (Int) -> Bool) -> Position {
         guard !self.leaves.isEmpty else { return (0, 0) }
@@ -63,8 +64,8 @@ struct SortedSlots: Sendable {
         return (leaf, Self.search(slots.count) { isBefore(Int(slots[$0])) })
     }
 
-    /// Searches the 16 positions that start at the last insertion or removal, without comparing keys. Returns nil if the
-    /// slot is not there.
+    /// Searches the 16 positions that start at the last insertion or removal, without comparing keys. Returns nil if
+    /// the slot is not there.
     func positionNearLastChange(of slot: Int) -> Position? {
         guard self.last.leaf < self.leaves.count else { return nil }
         return self.leaves[self.last.leaf].dropFirst(self.last.index).prefix(16).firstIndex(of: UInt32(slot)).map {

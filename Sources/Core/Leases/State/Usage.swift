@@ -27,7 +27,8 @@ package struct Usage: Sendable, Hashable, AdditiveArithmetic {
     }
 }
 
-/// The usage of each owner in each model; see `Holder.owner(of:)`. Snapshots do not contain it, because the reader derives it.
+/// The usage of each owner in each model; see `Holder.owner(of:)`. Snapshots do not contain it, because the reader
+/// derives it.
 struct UsageTable: Sendable {
     private(set) var bytes = 0
     /// The keys are hashes, which need less memory than names.
@@ -57,7 +58,8 @@ extension LeaseState {
     /// The size of all leases, candidacies and pins.
     package var bytes: Int { self.table.usage.bytes + self.table.candidates.usage.bytes }
 
-    /// Returns what the owner of this name holds in these models. A candidacy that has ended usually counts for one more second.
+    /// Returns what the owner of this name holds in these models. A candidacy that has ended usually counts for one
+    /// more second.
     package func usage(of name: String, in models: [String]) -> Usage {
         models.reduce(.zero) { $0 + self.table.usage[name, $1] + self.table.candidates.usage[name, $1] }
     }
@@ -69,7 +71,8 @@ extension LeaseState {
             let new = Usage(leases: 1, bytes: Usage.bytes(of: key, holder.text))
             guard let slot = self.table.slot(of: key), !self.hasEnded(slot) else { return new }
             guard case .candidate = command, !self.table.isHeld(slot, by: holder) else {
-                // The lease is held now, but a revoke can be applied before this claim. The claim then replaces the text of the current holder.
+                // The lease is held now, but a revoke can be applied before this claim. The claim then replaces the
+                // text of the current holder.
                 let current = self.table.names.withTexts(at: self.table.leases[slot].names) { $1.count }
                 return Usage(bytes: max(holder.text.utf8.count - current, 0))
             }

@@ -22,7 +22,8 @@ extension Engine {
             case .cancel(let id): self.slots[id].handle?.cancel()
             case .abandon(let id), .ended(let id):
                 if let handle = self.slots[id].handle.take() {
-                    // A worker that has ended has already left its coverages, so this loop affects only abandoned workers.
+                    // A worker that has ended has already left its coverages, so this loop affects only abandoned
+                    // workers.
                     for coverage in handle.coverages { coverage.abandon(handle) }
                     self.ended.workers.append(handle)
                 }
@@ -42,8 +43,8 @@ extension Engine {
         self.slots[id].cell?.set(nil, generation: 0)
     }
 
-    /// Releases the workers that have ended, and their outputs. Their deinitializers are the user's code and may block, so
-    /// they must not run on the engine's thread.
+    /// Releases the workers that have ended, and their outputs. Their deinitializers are the user's code and may block,
+    /// so they must not run on the engine's thread.
     func releaseEnded() {
         guard !self.ended.workers.isEmpty || !self.ended.values.isEmpty else { return }
         let ended = exchange(&self.ended, with: ([], []))

@@ -1,12 +1,14 @@
 import HoldfastUtilities
 
-// All changes of the graph follow the same rules. The machine checks a `GraphPlan`, and `apply` carries it out in one step.
+// All changes of the graph follow the same rules. The machine checks a `GraphPlan`, and `apply` carries it out in one
+// step.
 extension Engine {
     /// Adds the manifolds of a graph. If the engine is running, it starts them in dependency order.
     ///
     /// The providers of their inputs can be installed later. This method does not wait for the workers.
     ///
-    /// - Throws: `InstallError` if the graph is not valid, or if one of its names or prefixes is in use. Nothing is added then.
+    /// - Throws: `InstallError` if the graph is not valid, or if one of its names or prefixes is in use. Nothing is
+    ///   added then.
     public func install(_ graph: Graph) throws(InstallError) {
         self.apply(try self.machine.plan(installing: graph, owner: .runTime))
     }
@@ -18,8 +20,9 @@ extension Engine {
 
     /// Adds a prefix, or makes its workers match `graph`. Does not wait for them.
     ///
-    /// As in a reload, workers with the same inputs and settings keep running. Prefixes that were installed separately under this one stay
-    /// as they are. If `graph` contains several prefixes, each invalid one keeps its old workers; see `GraphChanges.rejected`.
+    /// As in a reload, workers with the same inputs and settings keep running. Prefixes that were installed separately
+    /// under this one stay as they are. If `graph` contains several prefixes, each invalid one keeps its old workers;
+    /// see `GraphChanges.rejected`.
     ///
     /// A prefix of the main graph or of a plugin cannot be updated.
     ///
@@ -34,7 +37,8 @@ extension Engine {
         try await self.update(prefix, to: Graph(prefix: prefix, fileID: fileID, line: line, graph))
     }
 
-    /// Updates a prefix that has a single manifold. This overload is needed because Swift can skip the result builder for such a closure; see findings/result-builder-skipped-in-pack-closure.sh.
+    /// Updates a prefix that has a single manifold. This overload is needed because Swift can skip the result builder
+    /// for such a closure; see findings/result-builder-skipped-in-pack-closure.sh.
     ///
     /// - Throws: `InstallError`, or the error of `manifold`. Nothing is changed then.
     @_documentation(visibility: internal) @_disfavoredOverload @discardableResult
@@ -51,11 +55,14 @@ extension Engine {
         self.apply(try self.machine.plan(updating: prefix, to: graph))
     }
 
-    /// Removes a manifold, or a prefix with everything that its declaration contains, and waits until their workers have ended.
+    /// Removes a manifold, or a prefix with everything that its declaration contains, and waits until their workers
+    /// have ended.
     ///
-    /// A worker or a request can remove its own tenant. The tenant cannot stop before that caller has finished, so this method then returns while the tenant's workers still run.
+    /// A worker or a request can remove its own tenant. The tenant cannot stop before that caller has finished, so this
+    /// method then returns while the tenant's workers still run.
     ///
-    /// - Throws: `InstallError` for an unknown name, and for a prefix of the main graph or of a plugin. `EngineError.failedStops` if a worker does not stop cleanly. That worker is still removed.
+    /// - Throws: `InstallError` for an unknown name, and for a prefix of the main graph or of a plugin.
+    ///   `EngineError.failedStops` if a worker does not stop cleanly. That worker is still removed.
     public func uninstall(_ name: String) async throws {
         let plan = try self.machine.plan(removing: name)
         let workers = plan.previous.compactMap { self.slots[$0].handle }
@@ -86,9 +93,11 @@ extension Engine {
         }
     }
 
-    /// Replaces the graph of the previous call, and restarts the workers whose declarations or settings differ. Changes nothing if it throws.
+    /// Replaces the graph of the previous call, and restarts the workers whose declarations or settings differ. Changes
+    /// nothing if it throws.
     ///
-    /// - Parameter commit: makes the new settings current. Called after the graph has been checked, and before any of its workers starts.
+    /// - Parameter commit: makes the new settings current. Called after the graph has been checked, and before any of
+    ///   its workers starts.
     package func reload(_ graph: Graph, commit: @Sendable () -> Void) throws(InstallError) -> GraphChanges {
         let plan = try self.machine.plan(reloading: graph)
         commit()

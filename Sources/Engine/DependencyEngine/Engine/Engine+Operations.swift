@@ -5,7 +5,8 @@ extension Engine {
     /// restart too. If the manifold has failed and waits for its next attempt, this attempt begins immediately. A
     /// parked manifold stays parked.
     ///
-    /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix, which stands for all manifolds under it.
+    /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix, which stands for all
+    ///   manifolds under it.
     public func bounce(_ name: String) throws(EngineError) {
         try self.request(.bounce, name)
     }
@@ -16,9 +17,11 @@ extension Engine {
     public func bounce<Value>(_ resource: Resource<Value>) throws(EngineError) { try self.bounce(resource.name) }
 
     /// Stops a manifold, and keeps it stopped until `resume(_:)` is called. The workers that received its output as a
-    /// required or optional input stop first. If `name` is a prefix, workers that are added under it later are parked too.
+    /// required or optional input stop first. If `name` is a prefix, workers that are added under it later are parked
+    /// too.
     ///
-    /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix, which stands for all manifolds under it.
+    /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix, which stands for all
+    ///   manifolds under it.
     public func park(_ name: String) throws(EngineError) {
         try self.request(.park, name)
     }
@@ -26,9 +29,11 @@ extension Engine {
     /// Allows a parked manifold to start again, whether it was parked on request or because of an error. The engine
     /// then treats it as if it had not failed before. Does nothing if the manifold is running.
     ///
-    /// If `name` is a parked prefix, this method ends only the park of that prefix. A prefix that is not parked stands for all manifolds under it.
+    /// If `name` is a parked prefix, this method ends only the park of that prefix. A prefix that is not parked stands
+    /// for all manifolds under it.
     ///
-    /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix, and `EngineError.notReady` if it is under a parked prefix.
+    /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix, and `EngineError.notReady`
+    ///   if it is under a parked prefix.
     public func resume(_ name: String) throws(EngineError) {
         try self.request(.resume, name)
     }
@@ -37,7 +42,8 @@ extension Engine {
     /// If the worker is already stopping, only a fatal error has an effect.
     ///
     /// The error is classified like an error of the worker (see `Manifold.classifying(_:)`), which may take some time.
-    /// If the manifold restarts in the meantime, the new worker is not affected. A prefix stands for all manifolds under it.
+    /// If the manifold restarts in the meantime, the new worker is not affected. A prefix stands for all manifolds
+    /// under it.
     ///
     /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix.
     public func fail(_ name: String, _ error: any Error) async throws(EngineError) {
@@ -53,7 +59,8 @@ extension Engine {
         self.parkReason = reason
     }
 
-    /// Returns a function for each external program that runs under this name or prefix. Each function sends a signal to its program.
+    /// Returns a function for each external program that runs under this name or prefix. Each function sends a signal
+    /// to its program.
     package func signalSenders(of name: String) throws(EngineError) -> [@Sendable (Int32) -> Bool] {
         try self.workers(called: name).compactMap { $0.tasks.state.withLock { $0.sendSignal } }
     }
@@ -62,7 +69,8 @@ extension Engine {
         self.machine.ids[name].flatMap { self.machine.nodes[$0].manifold }?.isQuarantinable == true
     }
 
-    /// Returns the names whose saved parks `request` would change; see `parkReason`. Throws the error that the request itself would throw.
+    /// Returns the names whose saved parks `request` would change; see `parkReason`. Throws the error that the request
+    /// itself would throw.
     ///
     /// An agent saves the parks of quarantinable workers, and of the prefixes that contain such a worker.
     package func savedParks(changedBy request: OperatorRequest, name: String) throws(EngineError) -> [String] {

@@ -3,11 +3,11 @@ import Logging
 import UnixSignals
 
 extension Engine {
-    /// Runs the engine as the main part of a program, and then ends the process. SIGTERM, SIGINT and SIGQUIT shut the engine down.
-    /// After another signal at least a second later, workers stop without finishing their current work.
+    /// Runs the engine as the main part of a program, and then ends the process. SIGTERM, SIGINT and SIGQUIT shut the
+    /// engine down. After another signal at least a second later, workers stop without finishing their current work.
     ///
-    /// The exit status is 0 after a clean shutdown. After a failed stop or an error that ends the engine, it is `EngineError.exitStatus`.
-    /// If a worker crashes the process, a line on standard error names that worker.
+    /// The exit status is 0 after a clean shutdown. After a failed stop or an error that ends the engine, it is
+    /// `EngineError.exitStatus`. If a worker crashes the process, a line on standard error names that worker.
     ///
     /// To run the engine together with other services, use a `ServiceGroup` and call `exit` with
     /// `EngineError.exitStatus`.
@@ -76,7 +76,9 @@ extension Engine {
         Task.detached(priority: self.callerPriority) { EngineThread.shared.cancel(exiting) }
     }
 
-    /// Ends the process with the exit status that `finish` returns. If `finish` or a function that was registered with `atexit` blocks, the process ends after 5 seconds. The exit status is `status` if `finish` has not returned by then.
+    /// Ends the process with the exit status that `finish` returns. If `finish` or a function that was registered with
+    /// `atexit` blocks, the process ends after 5 seconds. The exit status is `status` if `finish` has not returned by
+    /// then.
     private nonisolated func endProcess(_ status: Int32, _ finish: @escaping @Sendable () async -> Int32) {
         let known = Locked(status)
         _ = EngineThread.shared.call(after: .seconds(5)) { exitProcessImmediately(known.withLock { $0 }) }

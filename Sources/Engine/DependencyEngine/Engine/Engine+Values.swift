@@ -5,7 +5,8 @@ extension Engine {
 
     /// Returns what a manifold provides. Nil if it is not ready, or provides another type.
     ///
-    /// The worker can stop while the caller uses the value. To prevent that, declare an input or use `withValue(of:within:_:)`.
+    /// The worker can stop while the caller uses the value. To prevent that, declare an input or use
+    /// `withValue(of:within:_:)`.
     public func currentValue<Value>(of resource: Resource<Value>) -> Value? {
         guard let id = self.machine.ids[resource.name], self.machine.nodes[id].isReady else { return nil }
         return self.slots[id].output?.value(as: Value.self)
@@ -13,7 +14,8 @@ extension Engine {
 
     /// Waits until a manifold is ready, and returns what it provides; see `currentValue(of:)`.
     ///
-    /// - Throws: The errors of `ready(_:within:)`, or `InstallError.typeMismatch`. During a shutdown, `EngineError.ended` instead of waiting.
+    /// - Throws: The errors of `ready(_:within:)`, or `InstallError.typeMismatch`. During a shutdown,
+    ///   `EngineError.ended` instead of waiting.
     public func value<Value>(of resource: Resource<Value>, within limit: Duration? = nil) async throws -> Value {
         try await self.waitForValue(of: resource, within: limit) { value, _ in value }
     }
@@ -24,8 +26,8 @@ extension Engine {
     /// try await engine.withValue(of: .database.under("tenants/north"), within: .seconds(5)) { try await $0.query() }
     /// ```
     ///
-    /// Use this method for each request that a server passes to a tenant. A stop waits for `body` no longer than the worker's stop time; see
-    /// `Manifold.stopping(graceful:cancelled:)`. `body` runs with the caller's isolation.
+    /// Use this method for each request that a server passes to a tenant. A stop waits for `body` no longer than the
+    /// worker's stop time; see `Manifold.stopping(graceful:cancelled:)`. `body` runs with the caller's isolation.
     ///
     /// `limit` applies to the wait until the manifold is ready.
     ///
@@ -41,7 +43,8 @@ extension Engine {
         return try await Self.$borrowed.withValue(Self.borrowed + [worker]) { try await body(value) }
     }
 
-    /// Returns the value of a stopping worker if its stop waits for an enclosing call of `withValue`. The caller must use this value, because waiting for the worker's restart would deadlock.
+    /// Returns the value of a stopping worker if its stop waits for an enclosing call of `withValue`. The caller must
+    /// use this value, because waiting for the worker's restart would deadlock.
     private func valueKeptByCaller<Value>(_ resource: Resource<Value>) -> Value? {
         guard let id = self.machine.ids[resource.name], self.machine.nodes[id].isStopping, self.slots[id].isPublished
         else { return nil }

@@ -110,7 +110,8 @@ public actor Engine: Service {
     /// Runs the manifolds until a shutdown is requested or an error ends the engine. Returns when all workers have
     /// ended or were abandoned. Start functions and workers inherit the caller's task-local values.
     ///
-    /// - Throws: `EngineError` if an error has ended the engine, a worker has not stopped cleanly, the configuration is not valid, or this method was already called.
+    /// - Throws: `EngineError` if an error has ended the engine, a worker has not stopped cleanly, the configuration is
+    ///   not valid, or this method was already called.
     public func run() async throws {
         guard !self.hasRun else { throw EngineError.alreadyRun }
         if let problem = self.machine.configuration.problem { throw EngineError.badConfiguration(problem) }
@@ -159,7 +160,8 @@ public actor Engine: Service {
         self.events.observe(capacity: capacity)
     }
 
-    /// Returns a sequence with one element now, and another one whenever the report may have changed, even without an event.
+    /// Returns a sequence with one element now, and another one whenever the report may have changed, even without an
+    /// event.
     package nonisolated func changes() -> Changes<Void> { Changes(cell: self.turns) { (Int($0.version), ()) } }
 
     private func waitUntilFinished() async {
@@ -235,8 +237,8 @@ extension Engine {
         case .timer(let deadline): self.timer.fired(at: deadline)
         case .worker(let id, let generation, .started(let output?)),
             .worker(let id, let generation, .ready(let output?)):
-            // Ignore the output of an earlier or abandoned worker. Also ignore further outputs of a worker, because it can
-            // call `ready()` repeatedly.
+            // Ignore the output of an earlier or abandoned worker. Also ignore further outputs of a worker, because it
+            // can call `ready()` repeatedly.
             if self.machine.isCurrent(id, generation), self.slots[id].output == nil {
                 self.slots[id].output = output
             } else {
@@ -258,7 +260,8 @@ extension Engine {
         self.endTurn()
     }
 
-    /// Adds a slot for each new name. If a new name reuses the index of a released name, the new slot replaces the old slot.
+    /// Adds a slot for each new name. If a new name reuses the index of a released name, the new slot replaces the old
+    /// slot.
     private func addSlots() {
         if self.machine.nodes.count > 2 * self.slots.count { self.slots.reserveCapacity(self.machine.nodes.count) }
         for id in self.machine.takeAddedIDs() {
@@ -283,7 +286,8 @@ extension Engine {
         if !self.unlaunched.isEmpty { self.launches.continuation.yield(exchange(&self.unlaunched, with: [])) }
     }
 
-    /// Reports a problem of the engine itself, or of a prefix. The engine must not log directly, because a log handler may block.
+    /// Reports a problem of the engine itself, or of a prefix. The engine must not log directly, because a log handler
+    /// may block.
     func warn(_ problem: String, about name: String = "", error: String? = nil) {
         let event = EngineEvent(
             at: self.clock.elapsed,

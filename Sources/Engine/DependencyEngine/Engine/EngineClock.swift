@@ -85,7 +85,8 @@ public struct EngineClock: Clock {
     }
 }
 
-/// A test clock that can call a function at a deadline. The engine uses such calls for its own timers, so these timers do not count as tasks that sleep on the clock.
+/// A test clock that can call a function at a deadline. The engine uses such calls for its own timers, so these timers
+/// do not count as tasks that sleep on the clock.
 package protocol CallingClock: Clock where Duration == Swift.Duration {
     /// Calls `body` when the clock has reached `deadline`.
     ///

@@ -23,7 +23,8 @@ public enum InstallError: Error, Sendable, Hashable, CustomStringConvertible {
     /// Two manifolds use a `ResourceGroup` with different types, or a member provides a value of another type than its
     /// group.
     case groupMismatch(group: String, provided: String, at: String, by: String, needed: String, neededAt: String)
-    /// The name is empty, longer than 200 bytes, or contains an ASCII control character. Or a part of a prefix is empty.
+    /// The name is empty, longer than 200 bytes, or contains an ASCII control character. Or a part of a prefix is
+    /// empty.
     case badName(String, site: String)
     /// The manifold to remove is not installed.
     case notInstalled(String)
@@ -68,12 +69,13 @@ public enum EngineError: Error, Sendable, CustomStringConvertible {
     case fatal(manifold: String, any Error)
     /// A manifold failed too often, and its restart policy ends the engine. The process should exit with `code`.
     case budgetSpent(manifold: String, code: Int32, lastError: String)
-    /// Workers have failed, or were cancelled or abandoned, when they had to stop. Contains the problem of each one, by its name.
+    /// Workers have failed, or were cancelled or abandoned, when they had to stop. Contains the problem of each one, by
+    /// its name.
     case failedStops([String: String])
     /// There is no manifold with this name.
     case unknownManifold(String)
-    /// A manifold was not ready in time, or cannot become ready by itself. The cause says which manifold is responsible,
-    /// and why.
+    /// A manifold was not ready in time, or cannot become ready by itself. The cause says which manifold is
+    /// responsible, and why.
     case notReady(manifold: String, cause: String)
     /// A test has waited too long. The text explains what it may have waited for.
     case timedOut(String)

@@ -55,7 +55,8 @@ struct DeadlineTimer {
         self.call = clock.call(at: deadline) { fire(deadline) }
     }
 
-    /// Records that the timer has fired at `deadline`. The engine must call this method each time, because `set` ignores all later deadlines while the timer still counts as set.
+    /// Records that the timer has fired at `deadline`. The engine must call this method each time, because `set`
+    /// ignores all later deadlines while the timer still counts as set.
     mutating func fired(at deadline: Duration) {
         if self.deadline == deadline { self.deadline = nil }
     }

@@ -12,15 +12,17 @@ public struct Deferred<Value: Sendable>: Sendable {
     /// The provider's value, or nil while the handle is empty.
     @inlinable public var current: Value? { (self.output as? TypedOutput<Value>)?.value }
 
-    /// The `TypedOutput` as an untyped object. `current` casts it and is inlined, because the cast is much faster where `Value` is known.
+    /// The `TypedOutput` as an untyped object. `current` casts it and is inlined, because the cast is much faster where
+    /// `Value` is known.
     @usableFromInline var output: AnyObject? { self.source.content.value }
 
     /// Returns the provider's value. If the provider is not ready, waits until it is, but no longer than `timeout`.
     ///
-    /// If the worker is not ready yet, `Engine.why(_:)` names the provider as the cause. If the worker then fails, its next attempt begins
-    /// as soon as the provider is ready.
+    /// If the worker is not ready yet, `Engine.why(_:)` names the provider as the cause. If the worker then fails, its
+    /// next attempt begins as soon as the provider is ready.
     ///
-    /// - Throws: `InputError.timedOut` after `timeout`, `InputError.notAvailable` if the engine ends, and `CancellationError` if the task is cancelled.
+    /// - Throws: `InputError.timedOut` after `timeout`, `InputError.notAvailable` if the engine ends, and
+    ///   `CancellationError` if the task is cancelled.
     public func value(timeout: Duration) async throws -> Value {
         if let value = self.current { return value }
         self.reportWait()

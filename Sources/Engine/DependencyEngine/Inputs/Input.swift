@@ -110,10 +110,11 @@ public struct InputValues: Sendable {
         let content: Content
     }
 
-    /// A manifold has few inputs, so a linear search is faster than a dictionary. An optional input has no entry if its provider
-    /// was not ready.
+    /// A manifold has few inputs, so a linear search is faster than a dictionary. An optional input has no entry if its
+    /// provider was not ready.
     let entries: [Entry]
-    /// The worker that starts, through which the inputs reach the engine. Storing the engine itself would be slower, because all threads would change its reference count.
+    /// The worker that starts, through which the inputs reach the engine. Storing the engine itself would be slower,
+    /// because all threads would change its reference count.
     let worker: WorkerHandle
 
     var engine: Engine { self.worker.engine }

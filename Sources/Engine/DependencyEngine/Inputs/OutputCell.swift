@@ -2,8 +2,8 @@ import HoldfastUtilities
 
 /// Stores the current value of one provider, so that handles such as `Deferred` can read it.
 ///
-/// A manifold gets a cell when it is first used as a deferred input. The cell stays the same when the manifold restarts,
-/// so handles remain valid.
+/// A manifold gets a cell when it is first used as a deferred input. The cell stays the same when the manifold
+/// restarts, so handles remain valid.
 ///
 /// Never resume a continuation while holding the lock of the cell, because that can deadlock. Resuming a task acquires
 /// a lock of the task. If another thread cancels the task at the same time, that thread already holds the lock of the

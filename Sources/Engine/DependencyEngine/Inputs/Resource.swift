@@ -20,11 +20,12 @@ public struct Resource<Value: Sendable>: Input, Hashable {
     /// value while the provider is ready.
     public var deferred: DeferredInput<Value> { DeferredInput(resource: self) }
 
-    /// An input that is required only at the start. The manifold starts after the provider is ready, and keeps running while the provider
-    /// restarts. The start function receives `Deferred<Value>`.
+    /// An input that is required only at the start. The manifold starts after the provider is ready, and keeps running
+    /// while the provider restarts. The start function receives `Deferred<Value>`.
     public var after: DeferredInput<Value> { DeferredInput(resource: self, isAfter: true) }
 
-    /// Returns the resource with this name under `prefix`. Use the result to refer to the resource from outside the graph with that prefix.
+    /// Returns the resource with this name under `prefix`. Use the result to refer to the resource from outside the
+    /// graph with that prefix.
     public func under(_ prefix: String) -> Resource { Resource("\(prefix)/\(self.name)") }
 
     /// One required dependency on the provider.
@@ -57,8 +58,8 @@ public struct OptionalInput<Value: Sendable>: Input, Hashable {
     }
 }
 
-/// A resource that a manifold receives as a handle. The manifold keeps running whether or not the provider is ready. See
-/// `Deferred`.
+/// A resource that a manifold receives as a handle. The manifold keeps running whether or not the provider is ready.
+/// See `Deferred`.
 public struct DeferredInput<Value: Sendable>: Input, Hashable {
     let resource: Resource<Value>
     var isAfter = false
@@ -93,11 +94,13 @@ public struct DeferredInput<Value: Sendable>: Input, Hashable {
 
 /// The engine that runs the manifold, for a worker that installs, restarts or reports on other manifolds.
 ///
-/// This input is always available and does not depend on another manifold. A worker with this input can use the values of tenants through the engine. So a shutdown stops this worker before the workers under prefixes, unless those workers need it.
+/// This input is always available and does not depend on another manifold. A worker with this input can use the values
+/// of tenants through the engine. So a shutdown stops this worker before the workers under prefixes, unless those
+/// workers need it.
 ///
 /// A worker may store the engine. The start function must not wait until its own manifold is
-/// ready, because that happens only after the start function has returned. The worker's method `run` must not wait until
-/// the engine has ended, because the engine waits for this method to return.
+/// ready, because that happens only after the start function has returned. The worker's method `run` must not wait
+/// until the engine has ended, because the engine waits for this method to return.
 public struct EngineInput: Input, Hashable {
     /// One entry that refers to no manifold.
     public var edges: [InputEdge] { [.engine] }
@@ -133,8 +136,8 @@ public struct ResourceGroup<Value: Sendable>: Sendable, Hashable {
 /// members.
 ///
 /// The manifold restarts when a member becomes ready, stops or restarts. If several members become ready within
-/// `EngineConfiguration.settleWindow`, it restarts only once. Its start waits up to five seconds for members that are starting or
-/// restarting, but not for those that are parked, off, in backoff or waiting for an input.
+/// `EngineConfiguration.settleWindow`, it restarts only once. Its start waits up to five seconds for members that are
+/// starting or restarting, but not for those that are parked, off, in backoff or waiting for an input.
 public struct GroupInput<Value: Sendable>: Input, Hashable {
     let group: ResourceGroup<Value>
 

@@ -16,7 +16,8 @@ extension EngineMachine {
         switch failure.kind {
         case .parked:
             let error = failure.cause.map { KnownSecrets.hide(in: "\($0)") }
-            // An input may have become ready just after this attempt found it missing. Do not park the manifold then, because no later event would start it.
+            // An input may have become ready just after this attempt found it missing. Do not park the manifold then,
+            // because no later event would start it.
             let mayHaveMissedInput = readySince == nil && self.nodes[id].hasNewInput
             self.setHold(id, mayHaveMissedInput ? nil : .parkedByVerdict(message))
             if let error { self.nodes[id].failures.lastError = error }
@@ -146,7 +147,8 @@ extension RestartPolicy {
         let (first, limit) = (self.firstDelay.inSeconds, self.maximumDelay.inSeconds)
         var seconds = first
         for _ in 1..<max(failures, 1) where seconds < limit { seconds *= self.factor }
-        // Apply the maximum to the range of random delays, and not to the chosen delay, so that even the longest delays vary.
+        // Apply the maximum to the range of random delays, and not to the chosen delay, so that even the longest delays
+        // vary.
         let shortest = min(seconds, limit) * (1 - self.jitter)
         let longest = min(seconds * (1 + self.jitter), limit)
         seconds = shortest + (longest - shortest) * random

@@ -1,4 +1,5 @@
-/// Keeps the `inputs` of each manifold consistent with the lists of dependents in its providers. Each change takes constant time.
+/// Keeps the `inputs` of each manifold consistent with the lists of dependents in its providers. Each change takes
+/// constant time.
 extension EngineMachine {
     mutating func addInput(_ input: MachineNode.Input, to id: ManifoldID) {
         let dependent = MachineNode.Dependent(manifold: id, input: self.nodes[id].inputs.count, isAfter: input.isAfter)

@@ -52,7 +52,8 @@ extension EngineMachine {
         return true
     }
 
-    /// Restarts the jobs that need a changed or new manifold, directly or indirectly. Inputs of the kind `after` do not count.
+    /// Restarts the jobs that need a changed or new manifold, directly or indirectly. Inputs of the kind `after` do not
+    /// count.
     private mutating func repeatJobs(needing changed: [ManifoldID], or new: [SharedManifold]) {
         guard self.state == .running, self.instanceCount > 0 else { return }
         let groups = Set(new.flatMap(\.groups).compactMap { self.groupIDs[$0.group] })

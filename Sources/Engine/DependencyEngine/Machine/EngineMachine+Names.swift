@@ -16,7 +16,8 @@ extension EngineMachine {
         return id
     }
 
-    /// Whether `name` refers to a prefix. If a manifold and a prefix have the same name, the name refers to the manifold.
+    /// Whether `name` refers to a prefix. If a manifold and a prefix have the same name, the name refers to the
+    /// manifold.
     func isPrefix(_ name: String) -> Bool {
         self.scopes[name] != nil && self.ids[name].flatMap { self.nodes[$0].manifold } == nil
     }
@@ -124,7 +125,8 @@ extension EngineMachine {
         guard let group = self.groupIDs[name], self.groups[group].members.isEmpty,
             self.checkedNames.updateValue(true, forKey: "group \(name)") == nil
         else { return }
-        // When searching for a similar group name, consider only manifolds that could join the group, and not those of other tenants.
+        // When searching for a similar group name, consider only manifolds that could join the group, and not those of
+        // other tenants.
         let others: [String] =
             if let prefix = self.nodes[user].manifold?.prefix {
                 self.scopes.manifolds(under: prefix).flatMap { self.nodes[$0].manifold?.groups ?? [] }.map(
@@ -168,11 +170,12 @@ extension EngineMachine {
 // MARK: Manifolds that cannot become ready
 
 extension EngineMachine {
-    /// Returns the obstacle to `id`: the manifold that keeps `id` from becoming ready until a request such as `resume` or `install`.
-    /// Returns nil if `id` is ready or can become ready without a request.
+    /// Returns the obstacle to `id`: the manifold that keeps `id` from becoming ready until a request such as `resume`
+    /// or `install`. Returns nil if `id` is ready or can become ready without a request.
     func obstacle(to id: ManifoldID) -> ManifoldID? { self.obstacles(to: [id])[id].flatMap { $0 } }
 
-    /// Returns the manifolds in `ids` that may have an obstacle. One search covers all of them. If deferred inputs form a cycle, the result can contain manifolds without an obstacle, so confirm each with `obstacle(to:)`.
+    /// Returns the manifolds in `ids` that may have an obstacle. One search covers all of them. If deferred inputs form
+    /// a cycle, the result can contain manifolds without an obstacle, so confirm each with `obstacle(to:)`.
     func possiblyBlocked(among ids: [ManifoldID]) -> [ManifoldID] {
         let obstacles = self.obstacles(to: ids)
         return ids.filter { obstacles[$0].flatMap { $0 } != nil }
@@ -181,8 +184,8 @@ extension EngineMachine {
     private func obstacles(to ids: [ManifoldID]) -> [ManifoldID: ManifoldID?] {
         var known: [ManifoldID: ManifoldID?] = [:]
         var visited: Set<ManifoldID> = []
-        // This search has its own stack. For a long chain of inputs, a recursive function could overflow the stack of the
-        // thread.
+        // This search has its own stack. For a long chain of inputs, a recursive function could overflow the stack of
+        // the thread.
         var work = ids
         while let next = work.last {
             if visited.insert(next).inserted {
@@ -195,7 +198,8 @@ extension EngineMachine {
         return known
     }
 
-    /// The inputs that a manifold waits for before it can become ready. For a manifold that has parked itself or failed too often, these are the inputs that restart it when they become ready. See `becomeReady`.
+    /// The inputs that a manifold waits for before it can become ready. For a manifold that has parked itself or failed
+    /// too often, these are the inputs that restart it when they become ready. See `becomeReady`.
     private func restartingInputs(of id: ManifoldID) -> [MachineNode.Input] {
         if self.nodes[id].isReady { return [] }
         return switch self.nodes[id].hold {
@@ -205,7 +209,8 @@ extension EngineMachine {
         }
     }
 
-    /// Returns the obstacle to one manifold. `known` contains the obstacles to its inputs. An input is missing from `known` if it needs this manifold in turn, which is possible with deferred inputs.
+    /// Returns the obstacle to one manifold. `known` contains the obstacles to its inputs. An input is missing from
+    /// `known` if it needs this manifold in turn, which is possible with deferred inputs.
     private func obstacle(to id: ManifoldID, _ known: [ManifoldID: ManifoldID?]) -> ManifoldID? {
         if self.nodes[id].isReady { return nil }
         if self.futureManifold(id, without: []) == nil || self.nodes[id].hold == .parkedOnRequest { return id }

@@ -1,4 +1,5 @@
-/// The rules for manifolds that start only on request. Until the request, such a manifold is parked with the reason `requestReason`.
+/// The rules for manifolds that start only on request. Until the request, such a manifold is parked with the reason
+/// `requestReason`.
 extension EngineMachine {
     private static let requestReason = "starts only on request"
 

@@ -1,4 +1,5 @@
-/// Parks and resumes manifolds on request. A manifold stays down while it is parked itself, or while one of its prefixes is parked.
+/// Parks and resumes manifolds on request. A manifold stays down while it is parked itself, or while one of its
+/// prefixes is parked.
 extension EngineMachine {
     /// Stops a manifold, and keeps it stopped until it is resumed.
     mutating func park(_ id: ManifoldID) {
@@ -10,7 +11,8 @@ extension EngineMachine {
     mutating func park(prefix: String) {
         self.scopes.change(prefix) { $0.isParked = true }
         let ids = self.scopes.manifolds(under: prefix)
-        // End all settle windows first. Otherwise, parking a group member would start a manifold that waits for this member.
+        // End all settle windows first. Otherwise, parking a group member would start a manifold that waits for this
+        // member.
         for id in ids { self.endSettling(id) }
         for id in ids { self.keepParked(id) }
     }

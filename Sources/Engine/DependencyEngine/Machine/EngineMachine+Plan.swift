@@ -38,7 +38,8 @@ extension EngineMachine {
         return try self.plan(removingPrefix: name)
     }
 
-    /// Plans the update of a prefix that was installed at run time. `graph` is its new block. A nested prefix whose new declaration is not valid keeps its old workers.
+    /// Plans the update of a prefix that was installed at run time. `graph` is its new block. A nested prefix whose new
+    /// declaration is not valid keeps its old workers.
     func plan(updating prefix: String, to graph: Graph) throws(InstallError) -> GraphPlan {
         var (graph, removal) = (graph, try self.plan(removingPrefix: prefix))
         graph.blocks[0].container = self.scopes[prefix]?.declaration?.block.container
@@ -57,7 +58,8 @@ extension EngineMachine {
             removal.previousPrefixes.subtract(kept.previousPrefixes)
         }
         let valid = tenants.filter { removal.rejected[$0.key] == nil }.sorted { $0.key < $1.key }.map(\.value)
-        // The outer block still declares the names of rejected prefixes, so that no input refers to another manifold instead.
+        // The outer block still declares the names of rejected prefixes, so that no input refers to another manifold
+        // instead.
         removal.scopes[prefix] = ScopeDeclaration.all(in: graph, owner: .runTime)[prefix]
         return try self.plan(Graph(joining: [outer] + valid), owner: .runTime, replacing: removal)
     }
@@ -94,7 +96,8 @@ extension EngineMachine {
 
     /// Checks that all names are valid, and that each prefix has only one declaration.
     ///
-    /// A manifold that is called `north/mailer` outside the block `north` counts as a second declaration of `north`, because its inputs would refer to manifolds outside that block.
+    /// A manifold that is called `north/mailer` outside the block `north` counts as a second declaration of `north`,
+    /// because its inputs would refer to manifolds outside that block.
     private func checkPrefixes(of graph: Graph, owner: ScopeOwner, in plan: GraphPlan) throws(InstallError) {
         var seen: [String: PrefixBlock] = [:]
         for block in graph.blocks {
@@ -131,7 +134,8 @@ extension EngineMachine {
 }
 
 extension Graph {
-    /// Splits a graph that consists of one block. Returns the block's own manifolds as `outer`, and each directly nested block under its prefix in `nested`.
+    /// Splits a graph that consists of one block. Returns the block's own manifolds as `outer`, and each directly
+    /// nested block under its prefix in `nested`.
     fileprivate func splittingNestedBlocks() -> (outer: Graph, nested: [String: Graph]) {
         var (outer, nested) = (Graph(), [String: Graph]())
         outer.blocks = [self.blocks[0]]

@@ -6,7 +6,8 @@ public struct GraphChanges: Sendable {
     public var removed: [String] = []
     /// The workers whose declaration has changed, and those that had to stop with them.
     public var restarted: [String] = []
-    /// The nested prefixes that an update has left as they were, because their declarations are not valid. The log names them too.
+    /// The nested prefixes that an update has left as they were, because their declarations are not valid. The log
+    /// names them too.
     public var rejected: [String: InstallError] = [:]
     /// The settings in the new declarations. `isNew` is true if the previous declaration did not have this value.
     package var settings: [(value: any Sendable, isNew: Bool)] = []
@@ -76,7 +77,8 @@ extension EngineMachine {
         return changes
     }
 
-    /// Sets the declaration for the next start, without stopping the worker. The new declaration must have the same inputs and groups as the old declaration.
+    /// Sets the declaration for the next start, without stopping the worker. The new declaration must have the same
+    /// inputs and groups as the old declaration.
     private mutating func redeclare(_ id: ManifoldID, as manifold: SharedManifold) {
         if self.nodes[id].isBeingRemoved {
             self.pendingReplacements[id] = manifold
@@ -87,7 +89,8 @@ extension EngineMachine {
 }
 
 extension Manifold {
-    /// The inputs ordered by name, for comparisons. Their declared order is ignored, because it can come from a dictionary.
+    /// The inputs ordered by name, for comparisons. Their declared order is ignored, because it can come from a
+    /// dictionary.
     private var sortedEdges: [InputEdge] { self.edges.sorted { $0.name < $1.name } }
 
     /// Whether a worker of `other` can continue under this declaration, if the settings are the same.

@@ -58,7 +58,8 @@ extension EngineMachine {
         if first.isEmpty { self.drainAll() }
     }
 
-    /// If `id` has the input `.engine`, returns `id` and its users. These workers can reach the values of tenants through the engine.
+    /// If `id` has the input `.engine`, returns `id` and its users. These workers can reach the values of tenants
+    /// through the engine.
     ///
     /// Leaves out the tenants and the workers that they use, because those must keep running for the last requests.
     private func workersInFrontOfTenants(using id: ManifoldID) -> [ManifoldID] {
@@ -77,7 +78,8 @@ extension EngineMachine {
     private func canUseProvider(_ dependent: MachineNode.Dependent) -> Bool {
         let id = dependent.manifold
         let input = self.nodes[id].inputs[dependent.input]
-        // A finished job no longer uses its inputs. So a provider with `stopsFirst` does not make the job and its users stop early.
+        // A finished job no longer uses its inputs. So a provider with `stopsFirst` does not make the job and its users
+        // stop early.
         if self.nodes[id].isFinishedJob { return false }
         guard input.isHandle else { return input.isInUse }
         return self.nodes[id].hasInstance

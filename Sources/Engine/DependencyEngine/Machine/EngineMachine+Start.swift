@@ -24,7 +24,8 @@ extension EngineMachine {
         if shouldSettle, !hasSettled { self.beginSettling(id) } else { self.start(id) }
     }
 
-    /// Returns the index of a matching input. Each search continues where the previous search has ended. Otherwise, a manifold with many inputs would check all of them whenever one input becomes ready.
+    /// Returns the index of a matching input. Each search continues where the previous search has ended. Otherwise, a
+    /// manifold with many inputs would check all of them whenever one input becomes ready.
     private func findInput(of id: ManifoldID, where matches: (MachineNode.Input) -> Bool) -> Int? {
         let (inputs, first) = (self.nodes[id].inputs, self.nodes[id].delayingInput)
         return inputs.indices.lazy.map { ($0 + first) % inputs.count }.first { matches(inputs[$0]) }
@@ -127,8 +128,8 @@ extension EngineMachine {
         if let deadline = readiness.deadline { self.setStateTimer(id, after: deadline) }
     }
 
-    /// Runs the worker that a cancelled start function has returned, so that it can clean up. The worker has the same time
-    /// to stop as any other.
+    /// Runs the worker that a cancelled start function has returned, so that it can clean up. The worker has the same
+    /// time to stop as any other.
     mutating func cancelledStartReturned(_ id: ManifoldID, _ stop: MachineNode.Stop) {
         var stop = stop
         stop.progress = .requested
@@ -190,7 +191,8 @@ extension EngineMachine {
 // MARK: Settle windows
 
 extension EngineMachine {
-    /// How long a manifold that needs a group waits for members that are restarting. Without this wait, the manifold would start twice.
+    /// How long a manifold that needs a group waits for members that are restarting. Without this wait, the manifold
+    /// would start twice.
     static let longestWaitForMembers = Duration.seconds(5)
 
     /// Whether an input is a group member that is starting or restarting, and needs only time to become ready.

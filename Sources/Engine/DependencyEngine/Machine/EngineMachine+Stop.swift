@@ -1,6 +1,6 @@
 extension EngineMachine {
-    /// Decides to stop a manifold and the workers that use its output. `orderStops()` then determines when each is asked to end.
-    /// Does nothing if the manifold does not run.
+    /// Decides to stop a manifold and the workers that use its output. `orderStops()` then determines when each is
+    /// asked to end. Does nothing if the manifold does not run.
     mutating func requestStop(_ id: ManifoldID, _ reason: StopReason) {
         var work = [(id: id, reason: reason)]
         while let (id, reason) = work.popLast() {
@@ -10,7 +10,8 @@ extension EngineMachine {
         }
     }
 
-    /// Moves a running manifold to the state `stopping`. Its worker is asked to end later, when the `StopOrder` allows it.
+    /// Moves a running manifold to the state `stopping`. Its worker is asked to end later, when the `StopOrder` allows
+    /// it.
     mutating func beginStop(_ id: ManifoldID, in phase: MachineNode.Phase, _ reason: StopReason) {
         self.endSettling(id)
         self.nodes[id].stopError = nil
@@ -22,9 +23,11 @@ extension EngineMachine {
         self.stopStandbys(after: id)
     }
 
-    /// Determines the order of the new stops and of the stops of their providers. Then asks each worker to end that does not have to wait for another worker.
+    /// Determines the order of the new stops and of the stops of their providers. Then asks each worker to end that
+    /// does not have to wait for another worker.
     ///
-    /// Call this after all stops of one step have been decided. Otherwise, a provider could stop before its user is known to stop too.
+    /// Call this after all stops of one step have been decided. Otherwise, a provider could stop before its user is
+    /// known to stop too.
     mutating func orderStops() {
         guard !self.newStops.isEmpty else { return }
         let new = exchange(&self.newStops, with: [])
@@ -34,10 +37,12 @@ extension EngineMachine {
         for id in exchange(&self.undecidedStops, with: []) + reordered + new { self.askToStopInTurn(id) }
     }
 
-    /// Whether stopping providers must wait until this manifold or its users have stopped. Providers do not wait for a worker that keeps running.
+    /// Whether stopping providers must wait until this manifold or its users have stopped. Providers do not wait for a
+    /// worker that keeps running.
     private func delaysProviders(_ id: ManifoldID) -> Bool { !self.nodes[id].isRunning || self.nodes[id].isFinishedJob }
 
-    /// Returns the stopping manifolds that were not asked to end yet, among `new` and their direct or indirect providers.
+    /// Returns the stopping manifolds that were not asked to end yet, among `new` and their direct or indirect
+    /// providers.
     private func waitingStops(affectedBy new: [ManifoldID]) -> [ManifoldID] {
         var (seen, work) = (Set(new), new)
         while let id = work.popLast() {
@@ -82,7 +87,8 @@ extension EngineMachine {
         self.askToStopInTurn(id)
     }
 
-    /// Called when calls of `Engine.withValue` still use the worker's output at the end of its stop time. The stop then continues without waiting for these calls.
+    /// Called when calls of `Engine.withValue` still use the worker's output at the end of its stop time. The stop then
+    /// continues without waiting for these calls.
     mutating func stopWaitingForBorrowers(of id: ManifoldID) {
         guard exchange(&self.nodes[id].borrowerCount, with: 0) > 0 else { return }
         let problem = "a call of withValue still used its value after \(self.nodes[id].stopDeadlines.graceful)"
@@ -97,7 +103,8 @@ extension EngineMachine {
         self.nodes[user].isStopping && self.allUsers(of: ids) { self.delaysProviders($0.manifold) }[user] != nil
     }
 
-    /// Lets a stopping manifold wait only for the workers that have received its output, and not for those with a handle.
+    /// Lets a stopping manifold wait only for the workers that have received its output, and not for those with a
+    /// handle.
     mutating func makeStopUrgent(_ id: ManifoldID) {
         guard case .stopping(let phase, var stop) = self.nodes[id].state else { return }
         stop.isUrgent = true
@@ -137,7 +144,8 @@ extension EngineMachine {
         }
     }
 
-    /// Stops the standbys that need `id` as an input of the kind `after`. Called when `id` is no longer ready. A standby has not started its program yet, so it must wait until `id` is ready again.
+    /// Stops the standbys that need `id` as an input of the kind `after`. Called when `id` is no longer ready. A
+    /// standby has not started its program yet, so it must wait until `id` is ready again.
     private mutating func stopStandbys(after id: ManifoldID) {
         for dependent in self.nodes[id].dependents where dependent.isAfter && self.nodes[dependent.manifold].isStandby {
             self.requestStop(dependent.manifold, .inputStopped(id))
@@ -215,7 +223,8 @@ extension EngineMachine {
         self.continueAfterEnd(of: id, unusedProviders)
     }
 
-    /// Reacts to the end of a worker or start function that the engine has stopped. An error does not delay the restart.
+    /// Reacts to the end of a worker or start function that the engine has stopped. An error does not delay the
+    /// restart.
     mutating func endedAfterStop(_ id: ManifoldID, _ stop: MachineNode.Stop, _ failure: MachineFailure?) {
         self.actions.append(.ended(id))
         if let failure, failure.isError {
@@ -236,7 +245,8 @@ extension EngineMachine {
         self.endIfFatal(id, failure)
     }
 
-    /// See `StopSignal.followsFailure`. A program that exits with 0 after a batch resets `inARow`, so it does not count as failed.
+    /// See `StopSignal.followsFailure`. A program that exits with 0 after a batch resets `inARow`, so it does not count
+    /// as failed.
     func stopFollowsFailure(_ id: ManifoldID) -> Bool {
         guard self.fatalErrors.isEmpty else { return true }
         guard case .stopping(_, let stop) = self.nodes[id].state else { return false }

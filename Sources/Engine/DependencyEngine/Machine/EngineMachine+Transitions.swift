@@ -1,4 +1,5 @@
-// The transitions of the engine and of its manifolds. The other files of `EngineMachine` contain the steps that they call.
+// The transitions of the engine and of its manifolds. The other files of `EngineMachine` contain the steps that they
+// call.
 //
 //     the engine:    idle ──> running ──> draining ──> stopping ──> stopped
 //
@@ -47,8 +48,8 @@ extension EngineMachine {
 
     /// The table of a manifold's transitions, grouped by the resulting state.
     ///
-    /// A transition spreads to other manifolds in two ways. `startIfPossible` moves a manifold from `down` to `running` when
-    /// its inputs are ready. `requestStop` moves it from `running` to `stopping` when an input stops or changes.
+    /// A transition spreads to other manifolds in two ways. `startIfPossible` moves a manifold from `down` to `running`
+    /// when its inputs are ready. `requestStop` moves it from `running` to `stopping` when an input stops or changes.
     mutating func transition(_ id: ManifoldID, on trigger: Trigger) {
         switch (self.nodes[id].state, trigger) {
         // The worker has asked for more time.
@@ -95,7 +96,8 @@ extension EngineMachine {
         case (.stopping(_, let stop), .worker(.failed(let failure))): self.endedAfterStop(id, stop, failure)
         case (.stopping, .timeout): self.abandon(id)
 
-        // Requests change whether the manifold may start. All except `resume` also move it from `running` to `stopping`.
+        // Requests change whether the manifold may start. All except `resume` also move it from `running` to
+        // `stopping`.
         case (_, .request(.bounce)): self.bounce(id)
         case (_, .request(.park)): self.park(id)
         case (_, .request(.resume)): self.resumeWithInputs(id)

@@ -2,7 +2,8 @@ import HoldfastUtilities
 
 /// Decides which workers the engine must start, stop or restart, and when. This is a value without side effects: it
 /// receives messages and the current time, and returns the actions that the engine must carry out. It has no clock,
-/// task, lock or logger, and never calls the functions of a manifold. `EngineMachine+Transitions.swift` lists all transitions.
+/// task, lock or logger, and never calls the functions of a manifold. `EngineMachine+Transitions.swift` lists all
+/// transitions.
 ///
 /// The time to process a message from a worker depends only on the manifolds that the message affects and on their
 /// inputs and dependents, not on the size of the whole graph.
@@ -10,8 +11,8 @@ package struct EngineMachine: Sendable {
     package let configuration: EngineConfiguration
     package var nodes: [MachineNode] = []
     package var ids: [String: ManifoldID] = [:]
-    /// The indices of all names, ordered by name, for reports. Empty if names were added or released since the last call
-    /// of `sortNames()`.
+    /// The indices of all names, ordered by name, for reports. Empty if names were added or released since the last
+    /// call of `sortNames()`.
     var idsByName: [ManifoldID] = []
     /// The indices in `nodes` that new names can use.
     var freeIDs: [ManifoldID] = []
@@ -39,7 +40,8 @@ package struct EngineMachine: Sendable {
     package var state = EngineState.idle
     /// The stops that were decided since the last call of `orderStops()`.
     var newStops: [ManifoldID] = []
-    /// Stopping manifolds that may now be asked to end. Only `orderStops()` decides this, because `newStops` can change the order.
+    /// Stopping manifolds that may now be asked to end. Only `orderStops()` decides this, because `newStops` can change
+    /// the order.
     var undecidedStops: [ManifoldID] = []
     var stopOrders = StopOrders()
     var repeatedJobs = RepeatedJobs()

@@ -129,7 +129,8 @@ extension MachineFailure {
         self.isEndOfBatch = self.retryAfter == nil && (error as? any ExitError)?.isEndOfBatch == true
     }
 
-    /// Whether the error means that an engine has rejected a call because of its shutdown. A worker can make such a call just before it is asked to stop.
+    /// Whether the error means that an engine has rejected a call because of its shutdown. A worker can make such a
+    /// call just before it is asked to stop.
     static func isRefusalOfShutdown(_ error: any Error) -> Bool {
         if case EngineError.ended = error { return true }
         return error as? InstallError == .ended
@@ -153,7 +154,8 @@ package enum MachineAction: Sendable {
     case abandon(ManifoldID)
     /// Remove the references to a worker or start function that has ended, so that its memory is released.
     case ended(ManifoldID)
-    /// The manifold was removed, or stays down until a request. The engine must check whether this blocks a call of `Engine.ready`.
+    /// The manifold was removed, or stays down until a request. The engine must check whether this blocks a call of
+    /// `Engine.ready`.
     case obstacle(ManifoldID)
     case event(MachineEvent)
     indirect case finished(MachineOutcome)

@@ -11,7 +11,8 @@ package struct MachineNode: Sendable {
         package var kind: InputKind
         /// See `InputEdge.isAfter`.
         package var isAfter = false
-        /// Whether the latest attempt to become ready has waited for this deferred input, and the provider has not been ready since.
+        /// Whether the latest attempt to become ready has waited for this deferred input, and the provider has not been
+        /// ready since.
         var isAwaited = false
         /// The resource group that this input comes from, as an index in `EngineMachine.groups`. Nil if the manifold
         /// needs `provider` by its name.
@@ -109,7 +110,8 @@ package struct MachineNode: Sendable {
     /// True if the latest worker had to stop because it used the output of a group member that has stopped. Other
     /// members may stop soon too, so the engine waits for the settle window before the next start.
     var hasLostMember = false
-    /// Whether the settle window has passed, and `settleTimer` now limits the wait for group members that are restarting.
+    /// Whether the settle window has passed, and `settleTimer` now limits the wait for group members that are
+    /// restarting.
     var waitsForMembers = false
     /// When the latest start or stop began.
     var changeBegan = Duration.zero

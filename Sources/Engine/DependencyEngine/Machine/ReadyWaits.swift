@@ -1,4 +1,5 @@
-/// The calls of `Engine.ready` that have not returned yet. After an event, only the calls that the event affects are checked.
+/// The calls of `Engine.ready` that have not returned yet. After an event, only the calls that the event affects are
+/// checked.
 struct ReadyWaits {
     enum Outcome: Equatable {
         case ready
@@ -11,7 +12,8 @@ struct ReadyWaits {
     private var waits: [UInt64: (names: [String], missing: Set<String>)] = [:]
     private var waitsByName: [String: Set<UInt64>] = [:]
 
-    /// Begins a wait until all these manifolds are ready at the same time. Returns the outcome instead if it is already known.
+    /// Begins a wait until all these manifolds are ready at the same time. Returns the outcome instead if it is already
+    /// known.
     mutating func add(_ wait: UInt64, for names: [String], in machine: EngineMachine) -> Outcome? {
         let missing = names.filter { !machine.isReady($0) }
         if missing.isEmpty { return .ready }

@@ -56,7 +56,8 @@ extension Manifold {
         while let current = next {
             let scope = declaration(current)
             if let scope { scopes.append(scope) }
-            // After a nested block, search the block that contains it. So if one block contains both `acme` and `acme/eu`, the inputs in `acme/eu` do not refer to `acme`.
+            // After a nested block, search the block that contains it. So if one block contains both `acme` and
+            // `acme/eu`, the inputs in `acme/eu` do not refer to `acme`.
             next = scope?.block.container ?? current.parentPrefix
         }
         func fullName(of name: String, isGroup: Bool) -> String {
@@ -79,7 +80,8 @@ extension Manifold {
 
 /// The tree of an engine's prefixes.
 ///
-/// It also contains prefixes without a declaration, such as `tenants` if only `tenants/north` is declared. These can be parked too.
+/// It also contains prefixes without a declaration, such as `tenants` if only `tenants/north` is declared. These can be
+/// parked too.
 struct Scopes: Sendable {
     struct Scope: Sendable {
         var declaration: ScopeDeclaration?
@@ -136,7 +138,8 @@ struct Scopes: Sendable {
     /// The nearest parked prefix that contains the manifold or prefix with this name.
     func parkedPrefix(above name: String) -> String? { name.enclosingPrefixes.first { self.all[$0]?.isParked == true } }
 
-    /// Removes the declarations of these prefixes, and ends their parks. A prefix stays parked if it contains a prefix that was installed separately.
+    /// Removes the declarations of these prefixes, and ends their parks. A prefix stays parked if it contains a prefix
+    /// that was installed separately.
     mutating func removeDeclarations(_ prefixes: Set<String>) {
         for prefix in prefixes { self.change(prefix) { $0.declaration = nil } }
         for prefix in prefixes where self.all[prefix]?.isParked == true {

@@ -1,8 +1,11 @@
-/// Orders the stops of related workers. A worker is asked to stop when no other stopping worker uses it, directly or indirectly.
+/// Orders the stops of related workers. A worker is asked to stop when no other stopping worker uses it, directly or
+/// indirectly.
 ///
-/// Every kind of input counts as a use, and so do chains of inputs through finished jobs and through manifolds that are down. A chain ends at a worker that keeps running, because that worker can continue without its provider.
+/// Every kind of input counts as a use, and so do chains of inputs through finished jobs and through manifolds that are
+/// down. A chain ends at a worker that keeps running, because that worker can continue without its provider.
 ///
-/// Manifolds that use each other in a cycle form one *component*, and every other manifold is a component of its own. The members of a component wait together for their users outside the component.
+/// Manifolds that use each other in a cycle form one *component*, and every other manifold is a component of its own.
+/// The members of a component wait together for their users outside the component.
 struct StopOrder: Sendable {
     private struct Component {
         var members: [ManifoldID] = []
@@ -104,10 +107,11 @@ struct StopOrder: Sendable {
     }
 }
 
-/// The orders of all stops that are in progress. Each new stop gets its own `StopOrder`, so unrelated stops do not have to be ordered again.
+/// The orders of all stops that are in progress. Each new stop gets its own `StopOrder`, so unrelated stops do not have
+/// to be ordered again.
 ///
-/// A manifold that waits for its turn follows the latest order that contains it. That order also contains all users of the manifold,
-/// so two orders never wait for each other.
+/// A manifold that waits for its turn follows the latest order that contains it. That order also contains all users of
+/// the manifold, so two orders never wait for each other.
 struct StopOrders: Sendable {
     private var orders: [Int: (order: StopOrder, waitingCount: Int)] = [:]
     private var lastOrder = 0

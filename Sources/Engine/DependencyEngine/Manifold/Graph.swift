@@ -46,7 +46,9 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
 
     /// Creates a scope: a part of a program that can exist many times, such as the workers of one tenant.
     ///
-    /// Each manifold gets the name `prefix/name`. An input refers to the nearest scope that declares its name. A member of a group joins that group in the nearest scope in which a manifold needs the group. An engine accepts only one declaration of each prefix.
+    /// Each manifold gets the name `prefix/name`. An input refers to the nearest scope that declares its name. A member
+    /// of a group joins that group in the nearest scope in which a manifold needs the group. An engine accepts only one
+    /// declaration of each prefix.
     ///
     /// - Throws: The error of the closure.
     public init(
@@ -70,7 +72,8 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
     /// The names of the manifolds, in the order in which they are listed.
     public var names: [String] { self.manifolds.map(\.name) }
 
-    /// The required inputs that no manifold of the graph provides. An engine does not reject such inputs, but keeps waiting for them. So a test should check that this list is empty.
+    /// The required inputs that no manifold of the graph provides. An engine does not reject such inputs, but keeps
+    /// waiting for them. So a test should check that this list is empty.
     public var missingInputs: [String] {
         let installed = Set(self.names)
         let scopes = ScopeDeclaration.all(in: self, owner: .runTime)
@@ -101,7 +104,8 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
 
     /// Returns a copy in which `manifold` replaces the manifold of the same name, also in its groups.
     ///
-    /// - Throws: `GraphError.notInGraph` if the graph has no manifold of this name. So a test that misspells the name fails, instead of running the real worker.
+    /// - Throws: `GraphError.notInGraph` if the graph has no manifold of this name. So a test that misspells the name
+    ///   fails, instead of running the real worker.
     public func replacing(_ manifold: Manifold) throws(GraphError) -> Graph {
         var graph = self
         let index = try self.index(of: manifold.name)

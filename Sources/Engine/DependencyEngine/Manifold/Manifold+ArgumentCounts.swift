@@ -1,8 +1,8 @@
 public import ServiceLifecycle
 
-// With these unavailable overloads, the compiler reports how many arguments a closure must have, and their types. It cannot do that
-// for functions with parameter packs. So each form has one overload for each number of inputs up to four.
-// See also `Manifold+CompilerMessages.swift`.
+// With these unavailable overloads, the compiler reports how many arguments a closure must have, and their types. It
+// cannot do that for functions with parameter packs. So each form has one overload for each number of inputs up to
+// four. See also `Manifold+CompilerMessages.swift`.
 @available(*, unavailable, message: "the closure must have one argument for each input")
 extension Manifold {
     /// Reports a wrong number of arguments.

@@ -141,7 +141,8 @@ extension Manifold {
 
 // MARK: Wrong arguments of closures
 
-// These overloads are disfavoured. Otherwise, the message for a wrong number of arguments could list their types in reverse.
+// These overloads are disfavoured. Otherwise, the message for a wrong number of arguments could list their types in
+// reverse.
 
 @available(*, unavailable, message: "write the closure's arguments in the same order as the inputs in `needs:`")
 extension Manifold {

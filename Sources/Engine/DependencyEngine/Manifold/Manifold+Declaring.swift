@@ -2,7 +2,8 @@ import HoldfastUtilities
 public import ServiceLifecycle
 
 extension Manifold {
-    /// Declares the manifold that provides `resource`. This is the basic form. All other forms, such as `job` and `computed`, create the worker for you.
+    /// Declares the manifold that provides `resource`. This is the basic form. All other forms, such as `job` and
+    /// `computed`, create the worker for you.
     ///
     /// - Parameters:
     ///   - resource: What the manifold provides. Its name becomes the name of the manifold.
@@ -75,11 +76,12 @@ extension Manifold {
     /// Declares a manifold that runs a `Service` of swift-service-lifecycle, and provides `resource`.
     ///
     /// `start` must create a new service each time, because a service can run only once. To stop the service, the
-    /// engine triggers its graceful shutdown. If that takes too long, the service is cancelled. A service that returns before it was asked to stop has failed, and restarts. Declare work that ends by itself with `job`.
+    /// engine triggers its graceful shutdown. If that takes too long, the service is cancelled. A service that returns
+    /// before it was asked to stop has failed, and restarts. Declare work that ends by itself with `job`.
     ///
     /// There are two ways to declare a service that needs time to become ready. `ready` checks whether the service is
-    /// ready, and throws an error if not. Or the service itself calls `WorkerContext.current?.ready()`, and the manifold
-    /// is declared with `.readiness(.signalled)`.
+    /// ready, and throws an error if not. Or the service itself calls `WorkerContext.current?.ready()`, and the
+    /// manifold is declared with `.readiness(.signalled)`.
     public static func service<each I: Input, S: Service, Provided: Sendable>(
         _ resource: Resource<Provided>,
         needs input: repeat each I,
@@ -174,9 +176,9 @@ extension Manifold {
     /// If an input stops during the work, or the engine shuts down, the work is cancelled. It begins again when the
     /// inputs are ready. If `work` throws an error, the manifold has failed, and its `RestartPolicy` applies.
     ///
-    /// When the work is done, it stays done for as long as the engine runs. The manifold then no longer uses its inputs,
-    /// so it stays ready if they stop or restart. It does the work again after `Engine.bounce(_:)`, and if the declaration
-    /// or the settings of something that it needs change.
+    /// When the work is done, it stays done for as long as the engine runs. The manifold then no longer uses its
+    /// inputs, so it stays ready if they stop or restart. It does the work again after `Engine.bounce(_:)`, and if the
+    /// declaration or the settings of something that it needs change.
     public static func job<each I: Input, Result: Sendable>(
         _ resource: Resource<Result>,
         needs input: repeat each I,
@@ -288,7 +290,8 @@ private struct ValueWorker<Value: Sendable>: Worker {
 
 /// Does the work of a job, and then provides its result until it is asked to stop.
 private final class JobWorker<Result: Sendable>: Worker {
-    /// Nil as soon as the work has begun. The closure captures the values of the inputs, which must be released when the work has ended.
+    /// Nil as soon as the work has begun. The closure captures the values of the inputs, which must be released when
+    /// the work has ended.
     private let work: Locked<(@Sendable () async throws -> Result)?>
 
     init(_ work: @escaping @Sendable () async throws -> Result) {

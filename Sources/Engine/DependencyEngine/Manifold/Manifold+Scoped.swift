@@ -12,12 +12,16 @@ extension Manifold {
     /// }
     /// ```
     ///
-    /// `body` receives the inputs, and then the function `provide`, which it must call once. That call makes the manifold ready. `provide` returns when the manifold must stop and its dependents have ended, or when the task is cancelled.
+    /// `body` receives the inputs, and then the function `provide`, which it must call once. That call makes the
+    /// manifold ready. `provide` returns when the manifold must stop and its dependents have ended, or when the task is
+    /// cancelled.
     ///
-    /// The code before the call is the start function, so the engine cancels it if it takes too long or the manifold must stop. The code
-    /// after the call has the usual time to stop. If `body` throws an error or ends too early, the manifold has failed.
+    /// The code before the call is the start function, so the engine cancels it if it takes too long or the manifold
+    /// must stop. The code after the call has the usual time to stop. If `body` throws an error or ends too early, the
+    /// manifold has failed.
     ///
-    /// `ready` is the probe for the readiness and liveness of the value. To report readiness and heartbeats yourself instead, use `WorkerContext.current` in `body`.
+    /// `ready` is the probe for the readiness and liveness of the value. To report readiness and heartbeats yourself
+    /// instead, use `WorkerContext.current` in `body`.
     public static func scoped<each I: Input, Value: Sendable>(
         _ resource: Resource<Value>,
         needs input: repeat each I,
@@ -45,7 +49,8 @@ extension Manifold {
     }
 }
 
-/// Returns a closure that calls `function`. Swift cannot call `function` directly if another parameter follows a parameter pack.
+/// Returns a closure that calls `function`. Swift cannot call `function` directly if another parameter follows a
+/// parameter pack.
 @inline(never)
 private func bind<each Argument: Sendable>(
     _ function: @escaping @Sendable @concurrent (repeat each Argument) async throws -> Void,
@@ -73,7 +78,8 @@ private struct ScopeWorker<Value: Sendable>: Worker {
     let value: Value
     private let task: Task<Void, any Error>
 
-    /// Runs the closure that `prepare` returns, and waits until it has provided its value. If this initializer throws, the closure has already ended.
+    /// Runs the closure that `prepare` returns, and waits until it has provided its value. If this initializer throws,
+    /// the closure has already ended.
     @inline(never)
     init(_ values: InputValues, _ prepare: (InputValues, Provide<Value>) throws -> @Sendable () async throws -> Void)
         async throws
@@ -93,7 +99,8 @@ private struct ScopeWorker<Value: Sendable>: Worker {
             try await provide.result.value()
         } onCancel: {
             Task.detached(executorPreference: WorkerThreads.shared) {
-                // Cancellation does not interrupt a blocking call, but it would interrupt the clean-up after that call. So wait for such a call to return before cancelling the task.
+                // Cancellation does not interrupt a blocking call, but it would interrupt the clean-up after that call.
+                // So wait for such a call to return before cancelling the task.
                 let deadline = ContinuousClock.now + handle.manifold.deadlines.cancelled / 2
                 while WorkerThreads.shared.isUsed(by: handle), .now < deadline {
                     try? await EngineClock.real.sleep(for: .milliseconds(5))

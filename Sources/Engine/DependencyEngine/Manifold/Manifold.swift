@@ -38,7 +38,8 @@ public struct Manifold: Sendable {
         case worker
         /// None of the user's code runs after the start, except a probe.
         case value
-        /// The manifold is ready when its work is done. It then no longer uses its inputs, and stays ready if they restart.
+        /// The manifold is ready when its work is done. It then no longer uses its inputs, and stays ready if they
+        /// restart.
         case job
         /// The manifold is ready while it holds a lease.
         case lease
@@ -46,7 +47,8 @@ public struct Manifold: Sendable {
 
     /// The manifold's name, which is also the name of the resource that it provides.
     public internal(set) var name: String
-    /// The full prefixes of the blocks that contain the manifold, from the outermost to the innermost; see `PrefixBlock`.
+    /// The full prefixes of the blocks that contain the manifold, from the outermost to the innermost; see
+    /// `PrefixBlock`.
     var prefixes: [String] = []
     /// Where the manifold was declared, as `Module/File.swift:line`.
     package var site: String
@@ -75,20 +77,24 @@ public struct Manifold: Sendable {
     package var liveness: Liveness?
     /// Whether the manifold was declared with `quarantinable()`.
     package var isQuarantinable = false
-    /// Whether a graceful shutdown stops this manifold and its users before it asks any other worker to drain. This includes users with a deferred input.
+    /// Whether a graceful shutdown stops this manifold and its users before it asks any other worker to drain. This
+    /// includes users with a deferred input.
     package var stopsFirst = false
     /// Whether the manifold is installed as parked, until it or a manifold that requires it is resumed.
     package var startsOnRequest = false
     /// Whether this is a job that runs once for each request, and is not repeated after a failure or a reload.
     package var isManualJob = false
-    /// Whether `site` is a line of a data file. A reload then ignores it, because the settings contain the whole declaration.
+    /// Whether `site` is a line of a data file. A reload then ignores it, because the settings contain the whole
+    /// declaration.
     package var isFromFile = false
     /// If this is set, the manifold is installed as parked.
     package var parkReason: String?
 
-    /// Returns a copy that an agent may quarantine: if the worker keeps crashing the process, the agent parks it. The worker stays parked when the agent restarts.
+    /// Returns a copy that an agent may quarantine: if the worker keeps crashing the process, the agent parks it. The
+    /// worker stays parked when the agent restarts.
     ///
-    /// Use this for workers that the agent can do without. It is the default for plugins, and has no effect without the library `EngineAgent`.
+    /// Use this for workers that the agent can do without. It is the default for plugins, and has no effect without the
+    /// library `EngineAgent`.
     public func quarantinable() -> Manifold { self.with(\.isQuarantinable, true) }
 
     /// Returns a copy whose worker is restarted if it gets stuck. By default, the engine does not check this.

@@ -20,9 +20,9 @@ public enum Verdict: Error, Sendable, CustomStringConvertible {
     /// The worker has failed, and the engine waits for this time before the next attempt. Use this, for example, if a
     /// server has asked its clients to wait.
     ///
-    /// The delay does not end early when an input becomes ready, and does not grow with the number of failures. It is at
-    /// least `RestartPolicy.firstDelay`. By default, it can be up to 20 % longer (see `RestartPolicy.jitter`). Times above 100
-    /// years are shortened to 100 years.
+    /// The delay does not end early when an input becomes ready, and does not grow with the number of failures. It is
+    /// at least `RestartPolicy.firstDelay`. By default, it can be up to 20 % longer (see `RestartPolicy.jitter`). Times
+    /// above 100 years are shortened to 100 years.
     case retry(after: Duration, because: any Error)
     /// The whole engine shuts down. `Engine.run` throws an `EngineError.fatal` that contains this error, unless another
     /// error came first. An `ExitStatusError` determines the exit status of the process.
@@ -39,7 +39,8 @@ public enum Verdict: Error, Sendable, CustomStringConvertible {
     }
 }
 
-/// Logs and ignores an error that was thrown after the engine cancelled the work. Libraries often report a cancellation as an error of their own.
+/// Logs and ignores an error that was thrown after the engine cancelled the work. Libraries often report a cancellation
+/// as an error of their own.
 ///
 /// Throws the error if it is a `Verdict`, or if `classify` makes it fatal.
 func ignoreAfterCancellation(_ error: any Error, classify: (@Sendable (any Error) -> Verdict?)?, logger: Logger) throws

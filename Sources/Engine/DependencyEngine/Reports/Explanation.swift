@@ -34,10 +34,12 @@ public struct Explanation: Sendable, Hashable, Codable {
 
     /// The manifolds that keep this one from running, and that do not wait for another manifold themselves.
     ///
-    /// Each appears once, and required inputs come first. If this manifold waits for no other one, it is the first entry.
+    /// Each appears once, and required inputs come first. If this manifold waits for no other one, it is the first
+    /// entry.
     public var rootCauses: [Explanation] { self.causes().map(\.cause) }
 
-    /// The first ten root causes as text, each with the shortest chain of dependents that leads to this manifold. Has no final newline.
+    /// The first ten root causes as text, each with the shortest chain of dependents that leads to this manifold. Has
+    /// no final newline.
     public var text: String { self.text(describing: \.line) }
 
     /// Returns the root causes as text.

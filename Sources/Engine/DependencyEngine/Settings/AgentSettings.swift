@@ -1,14 +1,17 @@
 /// The settings of an agent or a plugin, or a section of them. Give each property a default value.
 ///
-/// A section in a list, a dictionary or an optional property must conform too, so that the agent can create its defaults.
+/// A section in a list, a dictionary or an optional property must conform too, so that the agent can create its
+/// defaults.
 public protocol AgentSettings: Codable, Equatable, Sendable {
     /// Creates the default values, which apply to all keys that the operator has not set.
     init()
-    /// Throws an error if a value is not allowed, usually a `ConfigurationError` that names the key and the allowed values.
+    /// Throws an error if a value is not allowed, usually a `ConfigurationError` that names the key and the allowed
+    /// values.
     func validate() throws
     /// The keys that keep their values until the agent restarts, such as `http` or `http.port`.
     static var restartKeys: [String] { get }
-    /// The keys that running workers read through `Setting.current`. If such a key changes, a reload does not warn that no worker has it as an input.
+    /// The keys that running workers read through `Setting.current`. If such a key changes, a reload does not warn that
+    /// no worker has it as an input.
     static var liveKeys: [String] { get }
 }
 

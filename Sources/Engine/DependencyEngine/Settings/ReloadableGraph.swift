@@ -1,6 +1,7 @@
 import HoldfastUtilities
 
-/// Installs a graph that depends on settings, and reloads it as an agent does. Use it in tests, and in programs that are not agents.
+/// Installs a graph that depends on settings, and reloads it as an agent does. Use it in tests, and in programs that
+/// are not agents.
 ///
 /// Thread-safe, but call `reload` from only one task at a time. An engine can have one such graph.
 public struct ReloadableGraph<Settings: Equatable & Sendable>: Sendable {
@@ -20,7 +21,8 @@ public struct ReloadableGraph<Settings: Equatable & Sendable>: Sendable {
 
     /// Adds, removes and restarts workers, so that they match the graph for these settings. Does not wait for them.
     ///
-    /// - Throws: The error of the closure `graph`, or `InstallError` if the engine rejects the graph. The workers then stay as they are.
+    /// - Throws: The error of the closure `graph`, or `InstallError` if the engine rejects the graph. The workers then
+    ///   stay as they are.
     @discardableResult
     public func reload(_ settings: Settings) async throws -> GraphChanges {
         let graph = try Setting.declare(settings, latest: { [latest] in latest.withLock { $0 } }, graph: self.graph)

@@ -2,7 +2,8 @@ import HoldfastUtilities
 
 /// A setting such as a password, which the agent never shows and does not pass on to programs.
 ///
-/// Its description and its encoding are a placeholder. If the secret has six or more characters, the agent also replaces it in log lines and errors.
+/// Its description and its encoding are a placeholder. If the secret has six or more characters, the agent also
+/// replaces it in log lines and errors.
 public struct Secret: Codable, Hashable, Sendable, CustomStringConvertible, CustomReflectable {
     /// The default for a secret that the operator must set.
     public static let required = Secret("")

@@ -1,7 +1,7 @@
 /// A program's settings, or a part of them such as `settings.http.port`, as the input of a manifold.
 ///
-/// If a reload changes the value, the manifold restarts, even if it has failed. This also applies to manifolds that a worker has installed.
-/// Thread-safe.
+/// If a reload changes the value, the manifold restarts, even if it has failed. This also applies to manifolds that a
+/// worker has installed. Thread-safe.
 @dynamicMemberLookup
 public struct Setting<Value: Equatable & Sendable>: Input {
     private let value: Value
@@ -10,12 +10,14 @@ public struct Setting<Value: Equatable & Sendable>: Input {
     /// Creates settings that never change, for example for a test.
     public init(_ value: Value) { self.value = value }
 
-    /// The value of the latest reload. While the main graph or a plugin is being declared, this is already the new value.
+    /// The value of the latest reload. While the main graph or a plugin is being declared, this is already the new
+    /// value.
     public var current: Value {
         Graph.isBeingDeclared ? self.value : self.source?.latest().flatMap { $0 as? Value } ?? self.value
     }
 
-    /// Calls the closure `graph`, which declares a graph for `value`. Afterwards, `current` returns the result of `latest`.
+    /// Calls the closure `graph`, which declares a graph for `value`. Afterwards, `current` returns the result of
+    /// `latest`.
     package static func declare(_ value: Value, latest: @escaping @Sendable () -> Value?, graph: (Self) throws -> Graph)
         rethrows -> Graph
     {
@@ -47,7 +49,8 @@ public struct Setting<Value: Equatable & Sendable>: Input {
 }
 
 extension Setting where Value: RandomAccessCollection, Value.Element: Equatable & Sendable {
-    /// The current element of a list, as a fixed value. It does not follow reloads, because the position could then be invalid or contain another element.
+    /// The current element of a list, as a fixed value. It does not follow reloads, because the position could then be
+    /// invalid or contain another element.
     public subscript(position: Value.Index) -> Setting<Value.Element> { Setting<Value.Element>(self.current[position]) }
 }
 

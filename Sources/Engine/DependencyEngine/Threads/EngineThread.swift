@@ -7,8 +7,8 @@ import HoldfastUtilities
 final class EngineThread: SerialExecutor {
     static let shared = EngineThread()
 
-    /// The longest time for which the thread sleeps. Its sleep takes longer if the computer is suspended meanwhile. With
-    /// this limit, the timers are late by at most this time.
+    /// The longest time for which the thread sleeps. Its sleep takes longer if the computer is suspended meanwhile.
+    /// With this limit, the timers are late by at most this time.
     private static let longestSleep = Duration.seconds(60)
 
     private enum Work {

@@ -1,12 +1,13 @@
 import DequeModule
 
-/// Limits how many jobs of one worker use `WorkerThreads` at the same time. A job is a part of a task that runs without a pause. This is a value without side effects.
+/// Limits how many jobs of one worker use `WorkerThreads` at the same time. A job is a part of a task that runs without
+/// a pause. This is a value without side effects.
 ///
-/// The limit begins at the number of cores, because more threads would only make each computing job slower. The limit grows while jobs block.
-/// Each worker has its own limit, so the requests of a busy server do not delay other workers.
+/// The limit begins at the number of cores, because more threads would only make each computing job slower. The limit
+/// grows while jobs block. Each worker has its own limit, so the requests of a busy server do not delay other workers.
 struct ThreadShare<Job> {
-    /// If no job has ended during this many calls of `adjust`, computing jobs count as blocked. Otherwise, endless computations would stop the
-    /// other tasks of their worker, including its liveness check.
+    /// If no job has ended during this many calls of `adjust`, computing jobs count as blocked. Otherwise, endless
+    /// computations would stop the other tasks of their worker, including its liveness check.
     static var patience: Int { 100 }
 
     private let cores: Int

@@ -5,8 +5,8 @@ import HoldfastUtilities
 /// The threads that run the start functions and workers of all engines, and that write the engines' log lines.
 ///
 /// There is one thread for each processor core. While jobs wait because threads block or never pause, another
-/// thread is added every 10 ms. So a worker that blocks does not prevent others from running. Swift's own threads are not used,
-/// because their number is fixed: a few workers that block could stop the whole program.
+/// thread is added every 10 ms. So a worker that blocks does not prevent others from running. Swift's own threads are
+/// not used, because their number is fixed: a few workers that block could stop the whole program.
 ///
 /// A `ThreadShare` keeps a worker whose tasks compute from getting more threads than there are cores.
 final class WorkerThreads: TaskExecutor {
@@ -14,7 +14,8 @@ final class WorkerThreads: TaskExecutor {
 
     /// The highest number of threads.
     private static let limit = 2_048
-    /// The highest number of threads while new jobs still begin. It is lower than `limit`, because threads that only wait for the same lock also look blocked.
+    /// The highest number of threads while new jobs still begin. It is lower than `limit`, because threads that only
+    /// wait for the same lock also look blocked.
     private static let limitWithProgress = 128 + coreCount
     /// How long jobs may wait for a thread before another one is added.
     private static let longestWait = Duration.milliseconds(10)
@@ -53,7 +54,8 @@ final class WorkerThreads: TaskExecutor {
         var threads: [Activity] = []
         /// The number of threads that sleep and were not woken yet.
         var sleepingCount = 0
-        /// Whether a thread was woken and has not looked for a job yet. It wakes the next thread if there are more jobs.
+        /// Whether a thread was woken and has not looked for a job yet. It wakes the next thread if there are more
+        /// jobs.
         var isWaking = false
         /// How many jobs the threads have begun.
         var begunCount = 0
@@ -105,7 +107,8 @@ final class WorkerThreads: TaskExecutor {
     /// Whether a task of this worker runs or waits for a thread.
     func isUsed(by worker: WorkerHandle) -> Bool { self.state.withLock { _ in worker.share.jobs.admittedCount > 0 } }
 
-    /// The threads that have begun a job most recently, one for each core. If all of them compute, more threads would not help.
+    /// The threads that have begun a job most recently, one for each core. If all of them compute, more threads would
+    /// not help.
     private static func latest(_ threads: [Activity]) -> [ThreadStatus] {
         threads.sorted { $0.jobNumber < $1.jobNumber }.suffix(coreCount).compactMap(\.status)
     }
@@ -199,8 +202,8 @@ final class WorkerThreads: TaskExecutor {
                     state.isCountingSeconds = true
                     return (job, true)
                 }
-                // If other threads are blocked, keep one thread more than there are cores. Otherwise, each job would wait until
-                // `addThreadIfBlocked` adds a thread.
+                // If other threads are blocked, keep one thread more than there are cores. Otherwise, each job would
+                // wait until `addThreadIfBlocked` adds a thread.
                 let isNeeded =
                     state.threads.count <= coreCount || state.sleepingCount == 0
                     || state.seconds < state.keepsThreadsUntil

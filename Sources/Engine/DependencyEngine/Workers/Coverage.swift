@@ -2,7 +2,9 @@ import HoldfastUtilities
 
 /// A permit that one worker holds, and the workers and programs that it covers. Thread-safe.
 ///
-/// A worker is *covered* if it has received the output of the permit's holder, directly or through other covered workers. A deferred handle or a finished job does not pass the coverage on, because their users do not restart with the holder.
+/// A worker is *covered* if it has received the output of the permit's holder, directly or through other covered
+/// workers. A deferred handle or a finished job does not pass the coverage on, because their users do not restart with
+/// the holder.
 package final class Coverage: Sendable {
     private struct State {
         var workers: [ObjectIdentifier: WorkerHandle] = [:]
@@ -68,10 +70,12 @@ package final class Coverage: Sendable {
 }
 
 extension WorkerContext {
-    /// Runs `body` under a permit that also covers the worker's dependents. Ends the permit after the last dependent has ended.
+    /// Runs `body` under a permit that also covers the worker's dependents. Ends the permit after the last dependent
+    /// has ended.
     ///
-    /// If the permit is requested or lost, the worker restarts. If `body` throws an error, the worker fails. In both cases, the engine
-    /// stops the dependents first. So unless the worker is a job, `body` must not return before the stop request once it is ready.
+    /// If the permit is requested or lost, the worker restarts. If `body` throws an error, the worker fails. In both
+    /// cases, the engine stops the dependents first. So unless the worker is a job, `body` must not return before the
+    /// stop request once it is ready.
     package func run(under permit: any Permit, _ body: () async throws -> Void) async throws {
         let coverage = Coverage(permit)
         self.stop.state.state.withLock { $0.ownCoverage = coverage }
@@ -98,7 +102,8 @@ extension WorkerContext {
         try await coverage.permit.untilRequested()
         self.bounce(coverage.permit.endReason)
         try await self.clock.sleep(for: coverage.permit.untilLost())
-        // Do not cancel workers that run a program, because that would kill the program before the end of its grace period.
+        // Do not cancel workers that run a program, because that would kill the program before the end of its grace
+        // period.
         for handle in coverage.workers where !(handle.started?.worker is any GuardedWorker) {
             handle.sendUnlessEnded(.lostPermit)
         }

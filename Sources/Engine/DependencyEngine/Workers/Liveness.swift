@@ -2,11 +2,11 @@ import HoldfastUtilities
 
 /// How the engine finds out that a worker is stuck, although it has not ended.
 ///
-/// The engine checks a worker while it is ready, and a job while it works. It does not check during a shutdown. A worker that fails the check
-/// is stopped, and restarts as its `RestartPolicy` says.
+/// The engine checks a worker while it is ready, and a job while it works. It does not check during a shutdown. A
+/// worker that fails the check is stopped, and restarts as its `RestartPolicy` says.
 public enum Liveness: Sendable, Hashable {
-    /// The engine keeps calling the manifold's `ready:` closure. The check fails if `failures` calls in a row throw an error or take longer
-    /// than `every`.
+    /// The engine keeps calling the manifold's `ready:` closure. The check fails if `failures` calls in a row throw an
+    /// error or take longer than `every`.
     case probed(every: Duration = .seconds(10), failures: Int = 3)
     /// The worker must call `WorkerContext.heartbeat()` at least this often, even while it has nothing to do.
     case heartbeat(within: Duration)
@@ -30,7 +30,8 @@ public enum Liveness: Sendable, Hashable {
 }
 
 extension WorkerHandle {
-    /// The liveness check of this worker. It is the manifold's check, unless the worker has set its own time limit for heartbeats.
+    /// The liveness check of this worker. It is the manifold's check, unless the worker has set its own time limit for
+    /// heartbeats.
     var liveness: Liveness? {
         if case .probed = self.manifold.liveness { return self.manifold.liveness }
         guard let limit = self.tasks.state.withLock({ $0.heartbeatLimit }) else { return self.manifold.liveness }

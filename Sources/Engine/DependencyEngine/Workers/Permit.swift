@@ -6,7 +6,8 @@ package protocol Permit: Sendable {
     var token: UInt64 { get }
     /// Variables that describe the permit to a program.
     var environment: [String: String] { get }
-    /// When programs must end. These times stay the same if another holder requests the permit, so that workers can stop in order.
+    /// When programs must end. These times stay the same if another holder requests the permit, so that workers can
+    /// stop in order.
     var deadlines: ProgramDeadlines { get }
     /// Explains why a deadline has passed, or why the permit was requested.
     var endReason: String { get }
@@ -17,14 +18,16 @@ package protocol Permit: Sendable {
     func changes() -> AsyncStream<Void>
     /// Waits until another holder requests the permit, or until it is lost. Throws `CancellationError`.
     func untilRequested() async throws
-    /// Waits until the permit is lost. Returns how long Swift code may continue before it is cancelled. Throws `CancellationError`.
+    /// Waits until the permit is lost. Returns how long Swift code may continue before it is cancelled. Throws
+    /// `CancellationError`.
     func untilLost() async throws -> Duration
     /// Moves the deadlines, so that all programs end within a second and no others start.
     func stopPrograms()
     /// Ends the right, even in a cancelled task.
     ///
     /// - Parameters:
-    ///   - isUnused: whether all work has ended. If not, no other holder may get the permit before its current deadline has passed.
+    ///   - isUnused: whether all work has ended. If not, no other holder may get the permit before its current deadline
+    ///     has passed.
     ///   - hasFailed: whether the work has ended because of a problem on this host.
     func end(isUnused: Bool, hasFailed: Bool) async
 }
@@ -48,7 +51,8 @@ package struct Permits: Sendable {
     /// Explains why one of the `deadlines` has passed.
     package var endReason: String { self.all.min { $0.deadlines.stop < $1.deadlines.stop }?.endReason ?? "" }
 
-    /// The environment variables of the permit that this worker holds. If the worker holds no permit but exactly one permit covers it, the variables of that permit.
+    /// The environment variables of the permit that this worker holds. If the worker holds no permit but exactly one
+    /// permit covers it, the variables of that permit.
     package var environment: [String: String] {
         guard let first = self.all.first else { return [:] }
         var environment = (self.own ?? (self.all.count == 1 ? first : nil))?.environment ?? [:]
@@ -56,7 +60,8 @@ package struct Permits: Sendable {
         return environment
     }
 
-    /// Records that a program begins, so that each permit ends only after the program. Call this before reading the program's first `deadlines`.
+    /// Records that a program begins, so that each permit ends only after the program. Call this before reading the
+    /// program's first `deadlines`.
     package func programBegins() { for coverage in self.coverages { coverage.countPrograms(1) } }
 
     /// Call this once for each `programBegins`, when no process of the program is left.

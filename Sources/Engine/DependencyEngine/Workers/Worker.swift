@@ -6,8 +6,8 @@ public import Logging
 /// The engine calls `run` exactly once for each worker that a start function returns, even if the worker is no longer
 /// needed. So `run` can release everything that the start function has acquired.
 ///
-/// If `run` returns before the worker was asked to end, the manifold has failed. Declare work that ends with `Manifold.job`.
-/// The request to end also begins a graceful shutdown of swift-service-lifecycle.
+/// If `run` returns before the worker was asked to end, the manifold has failed. Declare work that ends with
+/// `Manifold.job`. The request to end also begins a graceful shutdown of swift-service-lifecycle.
 ///
 /// If `run` throws an error, the manifold has failed, and the engine restarts it as its `RestartPolicy` says. To ask
 /// for another reaction, throw a `Verdict`. An error after the request to end is logged, and makes a shutdown
@@ -45,14 +45,16 @@ public protocol ReportingWorker: Worker {
     @concurrent func report() async -> [String: String]
 }
 
-/// A worker that can begin as a standby, which waits for something such as a lease. It calls `WorkerContext.endStandby()` when this wait is over.
+/// A worker that can begin as a standby, which waits for something such as a lease. It calls
+/// `WorkerContext.endStandby()` when this wait is over.
 ///
 /// Its probes and time limits begin only then.
 package protocol StandbyWorker: Worker {
     var beginsAsStandby: Bool { get }
 }
 
-/// A worker whose work is an external program. The guard process of the program enforces the deadlines of permits, so the engine does not have to.
+/// A worker whose work is an external program. The guard process of the program enforces the deadlines of permits, so
+/// the engine does not have to.
 package protocol GuardedWorker: Worker {}
 
 /// What a running worker receives from the engine. It can be used from any task.
@@ -117,9 +119,12 @@ public struct WorkerContext: Sendable {
 
     /// Runs `body`, and cancels it when the worker is asked to stop. Returns when `body` has ended.
     ///
-    /// Use this for work that ends when it is cancelled, such as a loop that sleeps. After the request to stop, errors other than a `Verdict` are only logged, because libraries often report a cancellation as an error of their own. So save data after this call and not in `body`, where a failure could be ignored.
+    /// Use this for work that ends when it is cancelled, such as a loop that sleeps. After the request to stop, errors
+    /// other than a `Verdict` are only logged, because libraries often report a cancellation as an error of their own.
+    /// So save data after this call and not in `body`, where a failure could be ignored.
     ///
-    /// - Returns: The result of `body`, even if it arrives after the request to stop. Nil if the cancellation has ended `body`.
+    /// - Returns: The result of `body`, even if it arrives after the request to stop. Nil if the cancellation has ended
+    ///   `body`.
     /// - Throws: The error of `body` before the request to stop. After that request, only a `Verdict`.
     @discardableResult
     public func untilStopped<Value: Sendable>(_ body: @escaping @Sendable () async throws -> Value) async throws
@@ -128,8 +133,8 @@ public struct WorkerContext: Sendable {
         try await self.run(body, until: .stopping)
     }
 
-    /// Runs `body`, and cancels it when the worker is asked to drain or to stop. Returns the result of `body`, or nil if it was
-    /// cancelled. If the worker is already draining, returns nil without calling `body`.
+    /// Runs `body`, and cancels it when the worker is asked to drain or to stop. Returns the result of `body`, or nil
+    /// if it was cancelled. If the worker is already draining, returns nil without calling `body`.
     ///
     /// Use this to wait for the next piece of work. The method treats the errors of `body` as `untilStopped(_:)` does.
     package func untilDraining<Value: Sendable>(
@@ -166,17 +171,19 @@ public struct WorkerContext: Sendable {
 
     /// Tells the engine what the worker waits for before it becomes ready, for example "the lease of this shard".
     ///
-    /// Reports and `Engine.why(_:)` show this text. A worker that is ready must throw `Verdict.bounce` before it can wait again.
+    /// Reports and `Engine.why(_:)` show this text. A worker that is ready must throw `Verdict.bounce` before it can
+    /// wait again.
     ///
     /// - Parameters:
     ///   - what: Completes a sentence that begins with "waits for".
-    ///   - onPurpose: Whether the worker is meant to be off now. It is then a healthy *standby*, and so are the workers that wait
-    ///     for it. It has no time limit until it is ready, or calls this method again with false.
+    ///   - onPurpose: Whether the worker is meant to be off now. It is then a healthy *standby*, and so are the workers
+    ///     that wait for it. It has no time limit until it is ready, or calls this method again with false.
     public func waits(for what: String, onPurpose: Bool = false) {
         self.send(.waits(for: what, onPurpose: onPurpose))
     }
 
-    /// Creates a context without an engine, for a test of a worker. The context calls `ready` when the worker calls `ready()`.
+    /// Creates a context without an engine, for a test of a worker. The context calls `ready` when the worker calls
+    /// `ready()`.
     public static func standalone(
         manifold: String = "worker",
         logger: Logger = Logger(label: "worker"),
@@ -208,7 +215,8 @@ public struct WorkerContext: Sendable {
 }
 
 extension WorkerContext {
-    /// Asks the engine to restart the worker, because its lease is running out. The stop does not wait for workers that only have a deferred handle to it.
+    /// Asks the engine to restart the worker, because its lease is running out. The stop does not wait for workers that
+    /// only have a deferred handle to it.
     package func bounce(_ reason: String) {
         self.send(.requestsBounce(reason))
     }
@@ -219,10 +227,12 @@ extension WorkerContext {
     /// Gives the worker at least this much time from now to become ready, to stop, or to send its next heartbeat.
     package func extendTimeLimit(by time: Duration) { self.send(.needsTime(time)) }
 
-    /// Replaces the time limit for heartbeats, or turns it off if `limit` is zero. Has no effect if the liveness is probed.
+    /// Replaces the time limit for heartbeats, or turns it off if `limit` is zero. Has no effect if the liveness is
+    /// probed.
     package func expectHeartbeats(within limit: Duration) { self.send(.heartbeatLimit(limit)) }
 
-    /// Sets the function that `Engine.signalSenders(of:)` returns. That function returns whether a program has received the signal.
+    /// Sets the function that `Engine.signalSenders(of:)` returns. That function returns whether a program has received
+    /// the signal.
     package func acceptSignals(_ send: (@Sendable (Int32) -> Bool)?) {
         self.stop.state.state.withLock { $0.sendSignal = send }
     }

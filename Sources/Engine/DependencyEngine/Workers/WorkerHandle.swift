@@ -39,7 +39,8 @@ final class WorkerHandle: TaskExecutor {
 
     /// Creates the task that calls the start function and then runs the worker. See `Engine.startLauncher`.
     func createTask() async {
-        // The task inherits these task-local values. Binding them inside the task would enlarge its stack for its whole life.
+        // The task inherits these task-local values. Binding them inside the task would enlarge its stack for its whole
+        // life.
         await withOwnGracefulShutdown { shutDown in
             self.callAtStop(shutDown)
             withLogger(self.log.makeLogger()) { _ in
@@ -55,7 +56,8 @@ final class WorkerHandle: TaskExecutor {
     private func createTask(for started: Manifold.StartedWorker?) {
         let task = Task(executorPreference: self) { await self.run(started) }
         let isCancelled = self.tasks.state.withLock { state -> Bool in
-            // The task of the start function may already have created the second task. Do not replace the second task with the first.
+            // The task of the start function may already have created the second task. Do not replace the second task
+            // with the first.
             guard state.stage != .ended, state.hasSecondTask == (started != nil) else { return false }
             state.task = task
             return state.isCancelled
@@ -80,7 +82,8 @@ final class WorkerHandle: TaskExecutor {
         if self.tasks.phase == .stopping { self.beginGracefulShutdown() }
     }
 
-    /// Begins the graceful shutdown, which runs the user's shutdown handlers. These may block. Only the first call has an effect.
+    /// Begins the graceful shutdown, which runs the user's shutdown handlers. These may block. Only the first call has
+    /// an effect.
     private func beginGracefulShutdown() {
         self.tasks.state.withLock { $0.shutDown.take() }?()
     }
@@ -109,8 +112,8 @@ final class WorkerHandle: TaskExecutor {
         self.cancelLater(task)
     }
 
-    /// Cancels a task on one of the `WorkerThreads`. Its cancellation handlers are the user's code and may block, so they
-    /// must not run on the engine's thread. The cancellation does not wait behind the worker's other tasks.
+    /// Cancels a task on one of the `WorkerThreads`. Its cancellation handlers are the user's code and may block, so
+    /// they must not run on the engine's thread. The cancellation does not wait behind the worker's other tasks.
     func cancelLater<Result, Failure>(_ task: Task<Result, Failure>?) {
         guard let task else { return }
         Task.detached(executorPreference: WorkerThreads.shared) { [name = self.log.manifold] in
@@ -118,7 +121,8 @@ final class WorkerHandle: TaskExecutor {
         }
     }
 
-    // The following methods are not inlined, so that the frame of the worker's task stays small. See `WorkerTasks.wait`.
+    // The following methods are not inlined, so that the frame of the worker's task stays small. See
+    // `WorkerTasks.wait`.
 
     /// Returns the worker that the current task must run, if any. Calls the start function unless `started` is set.
     @inline(never)
@@ -140,8 +144,8 @@ final class WorkerHandle: TaskExecutor {
 
     /// Reports that the start function has returned, and returns the worker that the caller must run.
     ///
-    /// If the start function was cancelled, this method returns nil and runs the worker in a second task, so that the worker can
-    /// clean up.
+    /// If the start function was cancelled, this method returns nil and runs the worker in a second task, so that the
+    /// worker can clean up.
     @inline(never)
     private func begin(_ started: Manifold.StartedWorker) -> Manifold.StartedWorker? {
         let needsSecondTask = self.tasks.state.withLock { state in
@@ -160,7 +164,8 @@ final class WorkerHandle: TaskExecutor {
 
     var started: Manifold.StartedWorker? { self.tasks.state.withLock { $0.started } }
 
-    /// Implements `WorkerContext.ready()`. The start function can call `ready()` before there is a worker, so `begin` calls this method again.
+    /// Implements `WorkerContext.ready()`. The start function can call `ready()` before there is a worker, so `begin`
+    /// calls this method again.
     private func reportReady() {
         guard self.readiness.isSignalled else { return }
         guard !self.manifold.isJob else {
@@ -249,7 +254,8 @@ private struct UnexpectedReturn: ExitError, CustomStringConvertible {
 
 // MARK: Probes
 
-/// Runs the readiness and liveness checks of a worker. These checks do not wait behind the worker's other tasks, so a busy worker does not count as stuck.
+/// Runs the readiness and liveness checks of a worker. These checks do not wait behind the worker's other tasks, so a
+/// busy worker does not count as stuck.
 final class ProbeExecutor: TaskExecutor {
     let worker: WorkerHandle
 
@@ -269,8 +275,8 @@ extension WorkerHandle {
     /// that throws immediately could keep a CPU core busy.
     private static let shortestPause = Duration.milliseconds(1)
 
-    /// Starts a task that calls the probe (the `ready:` closure of the manifold) until it succeeds, and then checks the liveness. The task ends
-    /// when the worker ends or is asked to stop.
+    /// Starts a task that calls the probe (the `ready:` closure of the manifold) until it succeeds, and then checks the
+    /// liveness. The task ends when the worker ends or is asked to stop.
     private func startChecks(_ started: Manifold.StartedWorker) {
         let pause: Duration? = if case .probed(let pause, _) = self.readiness { pause } else { nil }
         guard pause != nil || self.liveness != nil else { return }

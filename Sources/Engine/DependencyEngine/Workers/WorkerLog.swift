@@ -9,15 +9,17 @@ final class EngineLog: Sendable {
     /// The lowest level of the lines that are recorded. Some libraries write too many lines at the level `trace`.
     let recorderLevel = Logger.Level.debug
     let clock: EngineClock
-    /// Protects the flight recorders (recent log lines) of all workers. One lock is enough, because it is held only for a moment.
-    /// Its value is unused. With `Void`, ThreadSanitizer reports a false race; see `findings/thread-sanitizer-empty-property.sh`.
+    /// Protects the flight recorders (recent log lines) of all workers. One lock is enough, because it is held only for
+    /// a moment. Its value is unused. With `Void`, ThreadSanitizer reports a false race; see
+    /// `findings/thread-sanitizer-empty-property.sh`.
     let recorderLock = Locked(false)
 
     init(_ logger: Logger, _ configuration: EngineConfiguration, clock: EngineClock) {
         self.logger = logger
         // `SwiftLogNoOpLogHandler` writes nothing, so do not record lines for it either.
         let isUsed = !(logger.handler is SwiftLogNoOpLogHandler) && self.recorderLevel < logger.logLevel
-        // Record nothing for a stack of programs, because the recorded output of a probe would look like the output of its program.
+        // Record nothing for a stack of programs, because the recorded output of a probe would look like the output of
+        // its program.
         self.recorderCapacity = isUsed && !configuration.speaksOfPrograms ? 16 : 0
         self.clock = clock
     }
@@ -124,8 +126,8 @@ struct WorkerLogHandler: LogHandler {
 
     /// The lowest level of the lines that this handler receives.
     ///
-    /// If the worker has set a level for its logger, this is that level. Otherwise, it can be lower than the level of the
-    /// log, because the `FlightRecorder` needs more lines.
+    /// If the worker has set a level for its logger, this is that level. Otherwise, it can be lower than the level of
+    /// the log, because the `FlightRecorder` needs more lines.
     var logLevel: Logger.Level {
         get {
             if let level = self.changes?.level { return level }

@@ -8,11 +8,12 @@ import HoldfastUtilities
 
 /// The process that starts the command of `lease run`, and ends all its processes before the lease ends.
 ///
-/// `lease run` extends the lease, and sends new deadlines after each extension. If `lease run` is stopped or loses the lease, the deadlines pass. If `lease run` is killed, its socket closes. In both cases, the guard ends the command.
+/// `lease run` extends the lease, and sends new deadlines after each extension. If `lease run` is stopped or loses the
+/// lease, the deadlines pass. If `lease run` is killed, its socket closes. In both cases, the guard ends the command.
 ///
-/// In a terminal, the command stays in the process group of `lease run`, so that shells treat it like any other command.
-/// The guard has its own session and blocks all signals. It runs on the main thread, and never waits for the network or for
-/// its output while the command runs.
+/// In a terminal, the command stays in the process group of `lease run`, so that shells treat it like any other
+/// command. The guard has its own session and blocks all signals. It runs on the main thread, and never waits for the
+/// network or for its output while the command runs.
 struct CommandGuard {
     /// The name of the process. It does not contain "holdfast", so that `pkill holdfast` leaves the guard running.
     static let name = ProcessTree.leaseGuard
@@ -46,7 +47,8 @@ struct CommandGuard {
 
     /// Returns when the last process of the command has ended.
     private mutating func run(_ socket: inout MessageSocket) {
-        // If systemd's watchdog is meant for `lease run`, remove the process id, so that the command can use the watchdog.
+        // If systemd's watchdog is meant for `lease run`, remove the process id, so that the command can use the
+        // watchdog.
         if getenv("WATCHDOG_PID").map({ atoi($0) }) == getppid() { unsetenv("WATCHDOG_PID") }
         GuardedProgram.run(self.job.launch, supervisor: &socket) { program in
             if let processes = program.searchResult { self.check(processes, of: program) }
@@ -97,8 +99,8 @@ struct CommandGuard {
         }
     }
 
-    /// Waits until `lease run` has released its leases. If `lease run` is killed before that, revokes the leases, so that the next holder does
-    /// not have to wait until they expire.
+    /// Waits until `lease run` has released its leases. If `lease run` is killed before that, revokes the leases, so
+    /// that the next holder does not have to wait until they expire.
     private static func finish(_ job: Job, _ socket: inout MessageSocket) {
         while let messages = socket.receive(GuardRequest.self) { for case .end in messages { return } }
         try? RunStatus(state: .killed, leases: job.leases).write(to: job.statusFile)

@@ -74,7 +74,8 @@ struct CommandProbe: Sendable {
         return "the process \(Self.guardName) was killed or could not start"
     }
 
-    /// The main function of a probe's guard. The probe inherits standard error. Its standard input and output are /dev/null.
+    /// The main function of a probe's guard. The probe inherits standard error. Its standard input and output are
+    /// /dev/null.
     static func runGuard(socket: Int32) -> Never {
         holdfast_set_name(Self.guardName)
         let null = open("/dev/null", O_RDWR)

@@ -39,8 +39,8 @@ struct GuardConnection: Sendable {
     /// Sends a message without blocking.
     func send(_ message: GuardRequest) { self.writes.async { self.socket.send(message) } }
 
-    /// Waits until all processes of the command have ended, even if the task is cancelled. Returns `nil` if the guard was
-    /// killed. `onReport` receives the reports of the guard on another thread.
+    /// Waits until all processes of the command have ended, even if the task is cancelled. Returns `nil` if the guard
+    /// was killed. `onReport` receives the reports of the guard on another thread.
     func outcome(onReport: @escaping @Sendable (GuardReport) -> Void) async -> ProgramOutcome? {
         await withCheckedContinuation { continuation in
             DispatchQueue(label: "waiting for the outcome").async {

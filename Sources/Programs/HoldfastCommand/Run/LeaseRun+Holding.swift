@@ -6,7 +6,8 @@ import HoldfastUtilities
 
 // How `lease run` holds its leases while the command runs.
 extension LeaseRun {
-    /// Claims the leases, and runs the command while they are held. Throws an error only if the command was not started.
+    /// Claims the leases, and runs the command while they are held. Throws an error only if the command was not
+    /// started.
     func run(
         _ client: LeaseClient,
         _ commandGuard: GuardConnection,
@@ -101,7 +102,8 @@ extension LeaseRun {
         return status.commandStatus != 0 || self.isService
     }
 
-    /// Stops the command if it fails its probe, and returns the reason. Returns nil without a probe, or if the user has stopped it first.
+    /// Stops the command if it fails its probe, and returns the reason. Returns nil without a probe, or if the user has
+    /// stopped it first.
     private func stopIfUnhealthy(
         _ environment: [String: String],
         _ commandGuard: GuardConnection,

@@ -22,7 +22,8 @@ extension LeaseRun {
         try RunStatus(state: .waiting, reason: "the cluster has not answered yet").write(to: self.statusFile)
         let termination = await self.outcome()
         Notices.flush()
-        // End this process with the signal that has ended the command. Otherwise, a shell would continue its loop after Ctrl-C, and systemd would not report a clean stop.
+        // End this process with the signal that has ended the command. Otherwise, a shell would continue its loop after
+        // Ctrl-C, and systemd would not report a clean stop.
         if case .signalled(let number) = termination, [SIGINT, SIGTERM, SIGHUP].contains(number) {
             // Process 1 cannot end by its own signal, and systemd would count the status 143 as a failure.
             if getpid() == 1, UnitReporter.isMainProcess == true { return ExitStatus.success }
@@ -42,7 +43,8 @@ extension LeaseRun {
         do { try status.write(to: self.statusFile) } catch { Notices.print("\(error)") }
     }
 
-    /// Why this host could not run the command now, and the exit status for that problem. A host with a problem must not take the lease from another host.
+    /// Why this host could not run the command now, and the exit status for that problem. A host with a problem must
+    /// not take the lease from another host.
     var hostProblem: (reason: String, status: Int32)? {
         if let name = String(validating: self.command[0], as: UTF8.self),
             case let paths = possiblePaths(ofProgram: name),

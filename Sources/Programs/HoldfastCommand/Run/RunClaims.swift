@@ -50,7 +50,8 @@ struct RunClaims: Sendable {
                     ? [self.holdAny(leases, as: contender, until: deadline)]
                     : self.holdAll(leases, as: contender, until: deadline)
             }
-            // Report the success after a wait. Otherwise, the last line in the log would say that the run is still waiting.
+            // Report the success after a wait. Otherwise, the last line in the log would say that the run is still
+            // waiting.
             if self.lastReason.withLock({ $0 }) != nil {
                 Notices.print("holding the lease \(held[0].lease) with token \(held[0].token)")
             }
@@ -99,7 +100,8 @@ struct RunClaims: Sendable {
         )
     }
 
-    /// Tells the user why the run no longer competes for the lease. If `problem` is nil, reports that the run competes again.
+    /// Tells the user why the run no longer competes for the lease. If `problem` is nil, reports that the run competes
+    /// again.
     private func report(_ problem: String?, for lease: Lease) {
         let text =
             problem.map { "not competing for the lease \(lease): \($0)" } ?? "competing for the lease \(lease) again"
@@ -108,7 +110,8 @@ struct RunClaims: Sendable {
         if !self.isQuiet { Notices.print(text) }
     }
 
-    /// Writes the state `waiting` to the status file. Does nothing after the wait, so that a late report cannot replace `held`.
+    /// Writes the state `waiting` to the status file. Does nothing after the wait, so that a late report cannot replace
+    /// `held`.
     private func writeStatus(problem: String?) {
         self.isWaiting.withLock { isWaiting in
             if isWaiting { RunStatus(state: .waiting, reason: problem).writeInBackground(to: self.statusFile) }
@@ -148,9 +151,11 @@ extension [HeldLease] {
         }
     }
 
-    /// Releases all leases, and waits until the cluster has confirmed this, `limit` has passed or the task is cancelled.
+    /// Releases all leases, and waits until the cluster has confirmed this, `limit` has passed or the task is
+    /// cancelled.
     ///
-    /// No lease expires during an outage of the cluster. Without a release, a lost lease would keep the service from starting again.
+    /// No lease expires during an outage of the cluster. Without a release, a lost lease would keep the service from
+    /// starting again.
     func releaseAfterLoss(within limit: Duration) async {
         await withDiscardingTaskGroup { group in
             for held in self {

@@ -75,7 +75,8 @@ struct RunStatus: Encodable {
     }
 }
 
-/// Prints messages of `lease run` without blocking the caller. Standard error can be a full pipe, for example to a pager.
+/// Prints messages of `lease run` without blocking the caller. Standard error can be a full pipe, for example to a
+/// pager.
 enum Notices {
     private static let queue = DispatchQueue(label: "notices")
 

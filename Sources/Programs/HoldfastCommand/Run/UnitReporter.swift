@@ -7,7 +7,8 @@ import HoldfastUtilities
 
 /// Sends the messages that systemd expects from the main process of a unit, on behalf of the command. Thread-safe.
 ///
-/// While the run waits for another holder, it counts as ready. The reporter notifies the watchdog whenever the command cannot.
+/// While the run waits for another holder, it counts as ready. The reporter notifies the watchdog whenever the command
+/// cannot.
 struct UnitReporter: Sendable {
     private enum Phase: Equatable {
         case waiting
@@ -20,7 +21,8 @@ struct UnitReporter: Sendable {
 
     /// The default of systemd's `TimeoutStartSec=`.
     private static let defaultStartTime = Duration.seconds(90)
-    /// The command's messages with these keys are not forwarded, because `lease run` must stay the main process and does not pass descriptors on.
+    /// The command's messages with these keys are not forwarded, because `lease run` must stay the main process and
+    /// does not pass descriptors on.
     private static let droppedKeys = ["MAINPID", "BARRIER", "FD", "NOTIFYACCESS"]
 
     /// Whether this is the main process of a unit. Nil if that is not known.
@@ -37,7 +39,8 @@ struct UnitReporter: Sendable {
 
     /// Returns nil if no service manager expects messages from this process.
     ///
-    /// - Parameter startTime: the unit fails if the command sends nothing for this long. If this is nil, only the unit's watchdog detects such a command.
+    /// - Parameter startTime: the unit fails if the command sends nothing for this long. If this is nil, only the
+    ///   unit's watchdog detects such a command.
     /// - Parameter isProbed: whether a probe decides when the command is ready, and enforces `startTime`.
     init?(startTime: Duration?, isProbed: Bool = false) {
         guard getenv("NOTIFY_SOCKET") != nil, Self.isMainProcess != false else { return nil }

@@ -5,7 +5,8 @@ import HoldfastJSON
 import HoldfastUtilities
 import Logging
 
-/// The effective settings of an agent, with the source of each value. These include `log-level` and `plugins`, which every agent has.
+/// The effective settings of an agent, with the source of each value. These include `log-level` and `plugins`, which
+/// every agent has.
 package struct LoadedSettings<Settings: AgentSettings>: Sendable {
     package private(set) var value: Settings
     private(set) var logLevel: Logger.Level
@@ -125,7 +126,8 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
         }.keys.sorted { $0.dotted < $1.dotted }
     }
 
-    /// Whether the change of a key has affected a worker. This compares values, because declarations contain only the values of settings, and not their keys.
+    /// Whether the change of a key has affected a worker. This compares values, because declarations contain only the
+    /// values of settings, and not their keys.
     func isReflected(_ key: SettingKey, in changes: GraphChanges, since old: Self) -> Bool {
         guard let setting = self.byKey[key] else { return false }
         let isDeclared = (0...key.count).contains { length in

@@ -22,7 +22,8 @@ import FoundationEssentials
     package var description: String { "\(self.wrappedValue)" }
 }
 
-/// A path, relative to the directory of the settings file. For a systemd credential, it is the path of the credential itself.
+/// A path, relative to the directory of the settings file. For a systemd credential, it is the path of the credential
+/// itself.
 package struct PathSetting: Codable, Equatable, Sendable, CustomStringConvertible {
     /// The absolute path. It keeps its links, because a deployment may change them while the agent runs.
     package let path: String

@@ -211,7 +211,8 @@ extension SettingsDecoder {
         let defaults: [String: Any]
 
         var codingPath: [any CodingKey] { self.decoder.codingPath }
-        /// The keys of a dictionary. If the operator has set the dictionary, it replaces the default dictionary completely.
+        /// The keys of a dictionary. If the operator has set the dictionary, it replaces the default dictionary
+        /// completely.
         var allKeys: [Key] {
             (self.decoder.given == nil ? self.defaults.keys.sorted() : self.given.keys.sorted()).compactMap(Key.init)
         }

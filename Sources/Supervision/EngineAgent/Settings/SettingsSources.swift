@@ -46,7 +46,8 @@ struct SettingsSources: Sendable {
     private(set) var variables: [String: String] = [:]
     private var credentials: [String: URL] = [:]
 
-    /// Whether all scalars of the file are texts, as in YAML. The type of each setting then decides what its text means.
+    /// Whether all scalars of the file are texts, as in YAML. The type of each setting then decides what its text
+    /// means.
     private(set) var isUntyped = false
 
     init(untyped object: JSONObject) { (self.file, self.isUntyped) = (object, true) }
@@ -100,7 +101,8 @@ struct SettingsSources: Sendable {
             + (self.credentials[name] == nil ? [] : [Self.credentialsVariable])
     }
 
-    /// Whether a part of `key` is set. For example, CACHE_SIZE sets `cache.size` unless a sibling is called `cacheSize`.
+    /// Whether a part of `key` is set. For example, CACHE_SIZE sets `cache.size` unless a sibling is called
+    /// `cacheSize`.
     func hasOverride(inside key: SettingKey, siblings: some Sequence<String>) -> Bool {
         let prefix = key.variableName + "_"
         let others = siblings.map { (key.dropLast() + [$0]).variableName }.filter { $0.hasPrefix(prefix) }

@@ -1,6 +1,7 @@
 import HoldfastJSON
 
-/// The usual keys of other tools that run programs, such as Compose, process-compose, pm2 and supervisord, and our equivalents.
+/// The usual keys of other tools that run programs, such as Compose, process-compose, pm2 and supervisord, and our
+/// equivalents.
 enum ForeignKeys {
     private static let equivalents: [(keys: [String], advice: String)] = [
         (["depends_on", "depends-on", "dependencies", "requires"], #"use "needs", or "after" for the order alone"#),

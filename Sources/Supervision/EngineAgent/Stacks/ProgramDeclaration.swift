@@ -53,13 +53,15 @@ struct ProgramDeclaration: AgentSettings {
         case leaseDuration = "lease-duration"
     }
 
-    /// The time limit of the watchdog, or zero for no watchdog. By default, only a program with a lease and a probe has a limit, so that it releases the lease if its probe keeps failing.
+    /// The time limit of the watchdog, or zero for no watchdog. By default, only a program with a lease and a probe has
+    /// a limit, so that it releases the lease if its probe keeps failing.
     private var watchdogLimit: Duration {
         self.watchdog
             ?? (self.lease == nil || self.probe.isEmpty ? .zero : self.probeInterval * ProbeRules.failureLimit)
     }
 
-    /// A normalized copy for comparisons. Two declarations have equal copies if their differences need no restart on this host.
+    /// A normalized copy for comparisons. Two declarations have equal copies if their differences need no restart on
+    /// this host.
     var behaviour: Self {
         var copy = self
         (copy.essential, copy.manual) = (false, false)
@@ -75,7 +77,8 @@ struct ProgramDeclaration: AgentSettings {
         return copy
     }
 
-    /// The declaration to use if an operator starts the program in a stack that already runs. The program must not end the stack then.
+    /// The declaration to use if an operator starts the program in a stack that already runs. The program must not end
+    /// the stack then.
     var onRequest: Self {
         guard self.endsStack else { return self }
         var copy = self
@@ -187,7 +190,8 @@ struct ProgramDeclaration: AgentSettings {
     private static let missingCluster =
         "\"lease\" needs a cluster: put a client configuration into /etc/holdfast/client.json or HOLDFAST_CONFIG, and reload. An agent of your own also needs Graph.programLeases"
 
-    /// Describes a missing file or cluster that would make a start fail now. This is only a warning, because a job or an operator may still provide it.
+    /// Describes a missing file or cluster that would make a start fail now. This is only a warning, because a job or
+    /// an operator may still provide it.
     func missingPart(hasCluster: Bool) -> String? {
         if self.lease != nil, !hasCluster { return Self.missingCluster }
         return [self.command, self.probe].filter { !$0.isEmpty }.compactMap { self.program($0).missingFile }.first
@@ -220,7 +224,8 @@ struct ProgramDeclaration: AgentSettings {
         }
         .readiness(self.readiness)
         .stopping(graceful: self.stopTimeout)
-        // A program with `ends-stack` has no exit status if it cannot start or misses a time limit. The restart policy ends the stack in that case.
+        // A program with `ends-stack` has no exit status if it cannot start or misses a time limit. The restart policy
+        // ends the stack in that case.
         .restart(self.endsStack ? RestartPolicy(budget: 1, exhausted: .endEngine(code: EXIT_FAILURE)) : .standard)
         manifold.form = self.job ? .job : .worker
         manifold.hasProbe = !self.probe.isEmpty

@@ -26,7 +26,8 @@ enum ProgramFiles {
     static let stackName = "holdfast.yaml"
     static let largestSize = 256 << 10
     private static let removedSuffix = ".program.json"
-    /// The agent also looks for the removed `NAME.program.json`, so that it can report such a file instead of ignoring it.
+    /// The agent also looks for the removed `NAME.program.json`, so that it can report such a file instead of ignoring
+    /// it.
     static let suffixes = [Self.stackName, Self.removedSuffix]
     private static let mostPrograms = 256
 

@@ -61,7 +61,8 @@ struct ProgramSet {
             engine?.shutdown()
         }
         manifold.startsOnRequest = startsOnRequest
-        // Limit the attempts of the inputs of a program that ends the stack. Otherwise, `run tests` would wait forever for a migration that always fails.
+        // Limit the attempts of the inputs of a program that ends the stack. Otherwise, `run tests` would wait forever
+        // for a migration that always fails.
         let awaited = self.inputs(of: selection.filter { self.programs[$0]?.endsStack == true })
         if awaited.contains(entry.name), !entry.declaration.endsStack {
             let attempts = exchange(&manifold.isManualJob, with: false) ? 1 : 3
@@ -98,7 +99,8 @@ struct ProgramSet {
                 )
             }
         }
-        // Reject a program that needs another program with the same lease. A job is allowed, because it releases its lease before its dependents start.
+        // Reject a program that needs another program with the same lease. A job is allowed, because it releases its
+        // lease before its dependents start.
         guard let lease = program.lease,
             let holder = self.inputs(of: [entry.name]).sorted().first(where: {
                 self.programs[$0]?.lease == lease && self.programs[$0]?.job == false

@@ -1,7 +1,8 @@
 internal import HoldfastCYAML
 import HoldfastJSON
 
-/// A YAML document in which every scalar is a text or null. The type of a setting decides what a text means, so `no` and `010` stay as they are.
+/// A YAML document in which every scalar is a text or null. The type of a setting decides what a text means, so `no`
+/// and `010` stay as they are.
 struct YAMLDocument {
     struct Problem: Error {
         let line: Int

@@ -1,8 +1,8 @@
 #ifndef HOLDFAST_CRAFT_SHIM_H
 #define HOLDFAST_CRAFT_SHIM_H
 
-// Scripts/setup-libraft provides the header and the library. This path and the library's special name in module.modulemap keep the
-// build from using parts of another installed version.
+// Scripts/setup-libraft provides the header and the library. This path and the library's special name in
+// module.modulemap keep the build from using parts of another installed version.
 #if !__has_include("../../../../.build-tools/libraft/raft.h")
 #error "libraft is missing: run 'make setup' in Holdfast's folder."
 #else

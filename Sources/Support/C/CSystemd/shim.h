@@ -1,8 +1,9 @@
 #ifndef HOLDFAST_CSYSTEMD_SHIM_H
 #define HOLDFAST_CSYSTEMD_SHIM_H
 
-// Loads libsystemd when one of its functions is first called. It needs six more libraries, and loading all of them would slow down
-// the start of every `holdfast` command. Each function has libsystemd's name with the prefix `holdfast_`.
+// Loads libsystemd when one of its functions is first called. It needs six more libraries, and loading all of them
+// would slow down the start of every `holdfast` command. Each function has libsystemd's name with the prefix
+// `holdfast_`.
 
 #define SD_JOURNAL_SUPPRESS_LOCATION
 #include <dlfcn.h>
@@ -20,7 +21,8 @@ static inline void *holdfast_find_in_libsystemd(const char *name, void **cache) 
     return function;
 }
 
-// If libsystemd is missing, the function returns -ELIBACC. The compiler checks the arguments against libsystemd's header.
+// If libsystemd is missing, the function returns -ELIBACC. The compiler checks the arguments against libsystemd's
+// header.
 #define ON_DEMAND(name, parameters, ...) \
     static inline int holdfast_##name parameters { \
         static void *cache; \

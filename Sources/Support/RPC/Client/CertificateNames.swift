@@ -1,7 +1,8 @@
 import NIOSSL
 
 extension NIOSSLCertificate {
-    /// Throws if the certificate has alternative names, but none of them is a DNS name that matches `host` (RFC 9525, section 6.3).
+    /// Throws if the certificate has alternative names, but none of them is a DNS name that matches `host` (RFC 9525,
+    /// section 6.3).
     ///
     /// Call this after SwiftNIO SSL has verified the certificate.
     func requireDNSName(_ host: String) throws {

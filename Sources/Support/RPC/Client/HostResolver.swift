@@ -37,7 +37,8 @@ package final class HostResolver: Sendable {
         }
     }
 
-    /// Looks up all of these `host:port` texts. Returns as soon as one has an address, all have failed, or the task is cancelled.
+    /// Looks up all of these `host:port` texts. Returns as soon as one has an address, all have failed, or the task is
+    /// cancelled.
     package func waitForAny(of addresses: [String], on loop: any EventLoop) async {
         let (results, continuation) = AsyncStream.makeStream(of: Bool.self)
         let names = addresses.compactMap { try? HostAndPort($0).host }
@@ -49,7 +50,9 @@ package final class HostResolver: Sendable {
         _ = await results.prefix(names.count).contains(true)
     }
 
-    /// Returns the IP addresses of a host, or an empty array if the look-up fails. With `takesTurn`, each result begins with another address, because the addresses can belong to different controllers. Otherwise the addresses have the order that the system prefers.
+    /// Returns the IP addresses of a host, or an empty array if the look-up fails. With `takesTurn`, each result begins
+    /// with another address, because the addresses can belong to different controllers. Otherwise the addresses have
+    /// the order that the system prefers.
     package func addresses(of name: String, on loop: any EventLoop, takesTurn: Bool = true) -> EventLoopFuture<[String]>
     {
         guard !name.isIPAddress else { return loop.makeSucceededFuture([name]) }
@@ -74,7 +77,8 @@ package final class HostResolver: Sendable {
         }
     }
 
-    /// Waits for the next answer of the name server, however long it takes. Returns the known IP addresses if the look-up fails.
+    /// Waits for the next answer of the name server, however long it takes. Returns the known IP addresses if the
+    /// look-up fails.
     package func newAnswer(for name: String, on loop: any EventLoop) -> EventLoopFuture<[String]> {
         guard !name.isIPAddress else { return loop.makeSucceededFuture([name]) }
         let lookup = self.hosts.withLock { hosts in

@@ -129,8 +129,8 @@ package final class RPCClient: Sendable {
     ///   must not block, because it usually runs on the connection's event loop. But if the connection is already
     ///   closed, it runs on the current thread before this method returns.
     ///
-    /// With `mayWait`, the call is delayed for up to 50 ms if another such call was sent just before. The delayed calls share one
-    /// write, so the server wakes up only once for them. Any other call ends the delay.
+    /// With `mayWait`, the call is delayed for up to 50 ms if another such call was sent just before. The delayed calls
+    /// share one write, so the server wakes up only once for them. Any other call ends the delay.
     package func begin(
         facade: String,
         version: Int,

@@ -19,7 +19,8 @@ package enum UpgradeClient {
     ///     the bytes of WebSocket frames, which they can read with `WebSocket`.
     ///   - serverName: the name that the server's certificate must contain. With `nil`, the certificate must contain
     ///     the server's IP address. `tls` can switch off this check.
-    ///   - timeout: the time limit for connecting, the TLS handshake and the upgrade together. It begins after the look-up in DNS.
+    ///   - timeout: the time limit for connecting, the TLS handshake and the upgrade together. It begins after the
+    ///     look-up in DNS.
     ///   - configure: adds the new protocol's handlers to the channel. It runs on the event loop and must add them
     ///     before it returns. If the future that it returns fails, the connection is closed.
     package static func connect(

@@ -119,7 +119,8 @@ struct MachineRig {
 }
 
 extension EngineMachine {
-    /// Removes and adds manifolds in one step. A name in both lists is replaced, as after a reload that has changed its inputs.
+    /// Removes and adds manifolds in one step. A name in both lists is replaced, as after a reload that has changed its
+    /// inputs.
     mutating func update(removing names: [String], installing manifolds: [Manifold], now: Duration) throws(InstallError)
     {
         var removal = GraphPlan()

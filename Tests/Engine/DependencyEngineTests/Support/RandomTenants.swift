@@ -3,10 +3,11 @@ import Testing
 
 @testable import DependencyEngine
 
-/// Adds tenants with several owners to a `RandomWorld`, and compares the machine with a simple model of the rules for scopes.
+/// Adds tenants with several owners to a `RandomWorld`, and compares the machine with a simple model of the rules for
+/// scopes.
 ///
-/// Each scope declares some of the workers `w0` to `w4`, which need only workers with smaller numbers. `w0` and `w1` can join the
-/// group `routes`, and `w3` and `w4` can need it.
+/// Each scope declares some of the workers `w0` to `w4`, which need only workers with smaller numbers. `w0` and `w1`
+/// can join the group `routes`, and `w3` and `w4` can need it.
 struct RandomTenants {
     private struct Block {
         /// Empty for the top level of the main graph.
@@ -74,13 +75,15 @@ struct RandomTenants {
         self.check()
     }
 
-    /// Ends all failures and parks, and reloads. The workers must then be those of a new machine with the same declarations.
+    /// Ends all failures and parks, and reloads. The workers must then be those of a new machine with the same
+    /// declarations.
     mutating func compareWithFreshStart() throws {
         self.world.isHealed = true
         while !self.parked.isEmpty { try self.resumeOutermost() }
         var fresh = try MachineRig(self.world.declared)
         for (prefix, block) in self.declarations.sorted(by: { $0.key < $1.key }) {
-            // Declaring the block again restores single workers that were removed. It also makes separately installed prefixes use the latest enclosing scopes.
+            // Declaring the block again restores single workers that were removed. It also makes separately installed
+            // prefixes use the latest enclosing scopes.
             try self.redeclare(block)
             let graph = prefix.isEmpty ? block.content : Graph(prefix: prefix) { block.content }
             _ = fresh.machine.apply(try fresh.machine.plan(installing: graph, owner: .runTime), now: .zero)
@@ -132,7 +135,8 @@ struct RandomTenants {
             readiness: isJob ? .signalled : .started,
             isJob: isJob
         )
-        // The declared value is always that of the first settings, as if the worker had kept those settings since its start.
+        // The declared value is always that of the first settings, as if the worker had kept those settings since its
+        // start.
         let source = SettingSource { [version] in version.withLock { $0 } }
         if self.world.chance(0.4) { worker.settings = [DeclaredSetting(UInt64(0), source: source)] }
         return worker
@@ -184,7 +188,8 @@ struct RandomTenants {
         let blocks = self.blocks
         let names = Set(blocks.flatMap { $0.workers.map(\.name).map($0.fullName) })
         self.expected = self.expected.filter { names.contains($0.key) }
-        // A prefix is no longer parked when its declaration is removed, unless another declared block is still under that prefix.
+        // A prefix is no longer parked when its declaration is removed, unless another declared block is still under
+        // that prefix.
         self.parked.subtract(
             plan.previousPrefixes.filter { prefix in !blocks.contains { $0.fullName("").hasPrefix("\(prefix)/") } }
         )

@@ -51,7 +51,8 @@ extension RandomWorld {
     /// Every third manifold is under a prefix.
     private static func name(_ index: Int) -> String { index % 3 == 2 ? "tenant/m\(index)" : "m\(index)" }
 
-    /// Changes some declarations and settings, and reloads the graph. If `isComplete` is false, the new graph can lack any manifold except the first.
+    /// Changes some declarations and settings, and reloads the graph. If `isComplete` is false, the new graph can lack
+    /// any manifold except the first.
     mutating func reload(isComplete: Bool) throws {
         guard self.machine.state == .running else { return }
         var graph: [Manifold] = []

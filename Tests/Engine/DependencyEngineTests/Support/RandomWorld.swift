@@ -25,9 +25,11 @@ struct RandomWorld {
         var wasReady = false
         /// Whether this instance depends on a lease that is about to expire.
         var hasLostLease = false
-        /// The versions of the settings in this instance's declaration, and of the settings on which its required inputs were based.
+        /// The versions of the settings in this instance's declaration, and of the settings on which its required
+        /// inputs were based.
         var versions: Set<UInt64> = []
-        /// The manifolds that have used this instance without interruption since the machine decided to stop it. Manifolds in a cycle with the instance are left out.
+        /// The manifolds that have used this instance without interruption since the machine decided to stop it.
+        /// Manifolds in a cycle with the instance are left out.
         var users: Set<ManifoldID>?
     }
 

@@ -62,7 +62,8 @@ final class FakeRaft: RaftService {
         return results
     }
 
-    /// Offers events to the latest reader on the current thread, as Raft does. Returns whether the reader has handled them.
+    /// Offers events to the latest reader on the current thread, as Raft does. Returns whether the reader has handled
+    /// them.
     func offerDirectly(_ events: LeaseEvents) -> Bool {
         self.state.withLock { $0.handleDirectly }?(events) ?? false
     }

@@ -1,7 +1,8 @@
 import HoldfastFlowControl
 import HoldfastJSON
 
-// The targets use internal declarations, which only debug builds export. These builds also check the bounds of unsafe buffers.
+// The targets use internal declarations, which only debug builds export. These builds also check the bounds of unsafe
+// buffers.
 #if DEBUG
     import Glibc
     import HoldfastClusterIdentity
@@ -98,8 +99,9 @@ import HoldfastJSON
 
         // MARK: Other controllers
 
-        /// If the first byte is 0, the other bytes arrive unchanged. Otherwise, they arrive after a correct hello, as valid
-        /// frames. Each frame is then described by its stream, `remaining` and length, in one byte each, and its payload.
+        /// If the first byte is 0, the other bytes arrive unchanged. Otherwise, they arrive after a correct hello, as
+        /// valid frames. Each frame is then described by its stream, `remaining` and length, in one byte each, and its
+        /// payload.
         private static func receiveFromPeer(_ input: [UInt8]) {
             let (channel, identity) = (EmbeddedChannel(), InMemoryAPI.identity)
             let links = PeerLinks(identity, eventLoop: channel.eventLoop, logger: Self.logger) { _, loop, _ in

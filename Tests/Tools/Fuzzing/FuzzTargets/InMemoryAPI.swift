@@ -23,7 +23,8 @@ import HoldfastUtilities
             return identity
         }()
 
-        /// Handles each line of the input as a request of a new connection. The only account is `user-admin` with the token `t`.
+        /// Handles each line of the input as a request of a new connection. The only account is `user-admin` with the
+        /// token `t`.
         static func run(_ input: [UInt8]) {
             let (api, loop) = (InMemoryAPI(), MultiThreadedEventLoopGroup.singleton.any())
             let services = APIServices(
