@@ -75,7 +75,9 @@ actor LocalCluster {
         self.directory = try await children.makeDirectory()
         var command = [try Self.program("holdfastd"), "bootstrap", "--directory", "\(self.directory)/cluster"]
         for (index, port) in self.ports.enumerated() {
-            command += ["--controller", "\(index + 1)=127.0.0.1:\(port),127.0.0.1:\(ports[settings.controllers + index])"]
+            command += [
+                "--controller", "\(index + 1)=127.0.0.1:\(port),127.0.0.1:\(ports[settings.controllers + index])",
+            ]
         }
         let log = "\(self.directory)/bootstrap.log"
         guard await children.status(of: try await children.spawn(command, log: log)) == 0 else {

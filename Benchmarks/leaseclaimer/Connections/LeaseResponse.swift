@@ -125,7 +125,9 @@ struct LeaseResponse {
         while reader.skip(UInt8(ascii: ","), in: bytes) {
             guard reader.plainKey(in: bytes) != nil, reader.wholeNumber(in: bytes) != nil else { return nil }
         }
-        guard reader.skip(UInt8(ascii: "}"), in: bytes), reader.skip(UInt8(ascii: "}"), in: bytes), reader.isAtEnd(in: bytes) else { return nil }
+        guard reader.skip(UInt8(ascii: "}"), in: bytes), reader.skip(UInt8(ascii: "}"), in: bytes),
+            reader.isAtEnd(in: bytes)
+        else { return nil }
         return UInt64(id)
     }
 

@@ -21,7 +21,7 @@ public struct Election: Sendable {
 
     /// The lease whose holder is the leader.
     public let lease: Lease
-    private let client: LeaseClient
+    package let client: LeaseClient
     private let contender: Contender
     private let session: LeaseSession?
 

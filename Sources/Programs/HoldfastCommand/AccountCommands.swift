@@ -265,7 +265,8 @@ struct RotateToken: ClusterCommand {
     @OptionGroup var options: NewTokenOptions
 
     @Option(
-        help: "Keep the old token valid for this time, so that clients can get the new one, for example 10m. At most 30 days.",
+        help:
+            "Keep the old token valid for this time, so that clients can get the new one, for example 10m. At most 30 days.",
         transform: DurationArgument.parse
     )
     var keepOldFor: DurationArgument?

@@ -89,7 +89,8 @@
         self.index += count
         guard (1...18).contains(count), count == 1 || bytes[first] != UInt8(ascii: "0") else { return nil }
         let isFraction =
-            self.isNext(UInt8(ascii: "."), in: bytes) || self.isNext(UInt8(ascii: "e"), in: bytes) || self.isNext(UInt8(ascii: "E"), in: bytes)
+            self.isNext(UInt8(ascii: "."), in: bytes) || self.isNext(UInt8(ascii: "e"), in: bytes)
+            || self.isNext(UInt8(ascii: "E"), in: bytes)
         return isFraction ? nil : value
     }
 
@@ -102,7 +103,9 @@
         case UInt8(ascii: "["):
             var elements: [JSONValue] = []
             guard try self.enter(closing: UInt8(ascii: "]"), in: bytes) else { return .array(elements) }
-            repeat { elements.append(try self.value(in: bytes)) } while try self.hasMore(closing: UInt8(ascii: "]"), in: bytes)
+            repeat {
+                elements.append(try self.value(in: bytes))
+            } while try self.hasMore(closing: UInt8(ascii: "]"), in: bytes)
             return .array(elements)
         case UInt8(ascii: "\""): return .string(try self.string(in: bytes))
         case UInt8(ascii: "t"): return try self.word("true", .bool(true), in: bytes)
@@ -139,7 +142,9 @@
         return JSONObject(uniqueMembers: members)
     }
 
-    private mutating func word(_ word: StaticString, _ value: JSONValue, in bytes: Span<UInt8>) throws(JSONError) -> JSONValue {
+    private mutating func word(_ word: StaticString, _ value: JSONValue, in bytes: Span<UInt8>) throws(JSONError)
+        -> JSONValue
+    {
         for offset in 0..<word.utf8CodeUnitCount {
             let byte = try self.byte(in: bytes)
             guard byte == word.utf8Start[offset] else {
@@ -180,7 +185,9 @@
 
     /// Moves to the next member of the object and returns true. After the last member, moves to the position after the
     /// object and returns false.
-    package mutating func moveToNextMember(in bytes: Span<UInt8>) throws(JSONError) -> Bool { try self.hasMore(closing: UInt8(ascii: "}"), in: bytes) }
+    package mutating func moveToNextMember(in bytes: Span<UInt8>) throws(JSONError) -> Bool {
+        try self.hasMore(closing: UInt8(ascii: "}"), in: bytes)
+    }
 
     /// Moves to the first element of an array or the first member of an object, and returns true. If the array or
     /// object is empty, moves to the position after it and returns false. `closing` is `]` for an array and `}` for an
@@ -259,7 +266,9 @@
         case UInt8(ascii: "u"):
             var code = try self.hexadecimalUnit(in: bytes)
             if (0xd800..<0xdc00).contains(code) {
-                guard try self.byte(in: bytes) == UInt8(ascii: "\\") else { throw JSONError(.loneSurrogate, at: offset) }
+                guard try self.byte(in: bytes) == UInt8(ascii: "\\") else {
+                    throw JSONError(.loneSurrogate, at: offset)
+                }
                 self.index += 1
                 guard try self.byte(in: bytes) == UInt8(ascii: "u") else { throw JSONError(.loneSurrogate, at: offset) }
                 self.index += 1
@@ -296,14 +305,20 @@
         if let whole = self.wholeNumber(in: bytes) { return .int(whole) }
         self.index = start
         _ = self.skip(UInt8(ascii: "-"), in: bytes)
-        if self.isNext(UInt8(ascii: "0"), in: bytes) { self.index += 1 } else { try self.skipDigits(ofNumberAt: start, in: bytes) }
+        if self.isNext(UInt8(ascii: "0"), in: bytes) {
+            self.index += 1
+        } else {
+            try self.skipDigits(ofNumberAt: start, in: bytes)
+        }
         if self.isNext(UInt8(ascii: "."), in: bytes) {
             self.index += 1
             try self.skipDigits(ofNumberAt: start, in: bytes)
         }
         if self.isNext(UInt8(ascii: "e"), in: bytes) || self.isNext(UInt8(ascii: "E"), in: bytes) {
             self.index += 1
-            if self.isNext(UInt8(ascii: "+"), in: bytes) || self.isNext(UInt8(ascii: "-"), in: bytes) { self.index += 1 }
+            if self.isNext(UInt8(ascii: "+"), in: bytes) || self.isNext(UInt8(ascii: "-"), in: bytes) {
+                self.index += 1
+            }
             try self.skipDigits(ofNumberAt: start, in: bytes)
         }
         let digits = bytes.text(at: start..<self.index)

@@ -97,7 +97,9 @@ import Testing
         #expect(throws: LeaseCodecError.self) { try LeaseBatch(decoding: entry) }
     }
 
-    @Test("this release writes entries of version 9 and snapshots of version 8, also for a state from an older snapshot")
+    @Test(
+        "this release writes entries of version 9 and snapshots of version 8, also for a state from an older snapshot"
+    )
     func writtenVersions() throws {
         let snapshot = try LeaseState(decoding: Self.bytes(Self.snapshot)).encodedSnapshot()
         #expect(snapshot.starts(with: Array("HFLS".utf8) + [8]))

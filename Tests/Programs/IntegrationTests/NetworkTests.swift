@@ -52,7 +52,10 @@ import Testing
         )
     }
 
-    @Test("controllers elect a leader after a restart without DNS", .enabled("needs root and namespaces") { await canCreateNamespaces() })
+    @Test(
+        "controllers elect a leader after a restart without DNS",
+        .enabled("needs root and namespaces") { await canCreateNamespaces() }
+    )
     func absentDNS() async throws {
         try await Container.run(
             #"""

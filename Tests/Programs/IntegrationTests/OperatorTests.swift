@@ -169,7 +169,10 @@ import Testing
         }
     }
 
-    @Test("a claim with a time-out keeps trying through an outage", .enabled("needs root and namespaces") { await canCreateNamespaces() })
+    @Test(
+        "a claim with a time-out keeps trying through an outage",
+        .enabled("needs root and namespaces") { await canCreateNamespaces() }
+    )
     func claimInOutage() async throws {
         try await Container.run(
             """

@@ -3,7 +3,8 @@ import Testing
 
 /// Runs the scripts in `Tests/Programs/Services`, which compare workers, plugins with a lease and `lease run` with real
 /// systemd.
-@Suite(.serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct ServiceComparisonTests {
+@Suite(.serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct ServiceComparisonTests
+{
     private func run(_ command: String) async throws {
         let paths =
             ["supervisors", "sample", "comparison", "daemons"].map { "Tests/Programs/Services/\($0).py" } + [

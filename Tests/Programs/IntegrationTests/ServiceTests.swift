@@ -70,7 +70,10 @@ import Testing
         }
     }
 
-    @Test("the log goes to standard error if the journal's socket is missing", .enabled("needs root and namespaces") { await canCreateNamespaces() })
+    @Test(
+        "the log goes to standard error if the journal's socket is missing",
+        .enabled("needs root and namespaces") { await canCreateNamespaces() }
+    )
     func missingJournal() async throws {
         try await Shell.with { shell in
             try await shell.cluster.kill9(1)

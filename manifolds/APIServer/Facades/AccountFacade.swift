@@ -63,7 +63,11 @@ extension Facade {
                     let account = try accounts.account(named: request.name)
                     let kept = request.keepOldMilliseconds.map { ", and to keep the old one for \($0) ms" } ?? ""
                     return FacadeCall.RecordChange(
-                        command: try accounts.rotation(of: account, to: hash, keepingOldFor: request.keepOldMilliseconds),
+                        command: try accounts.rotation(
+                            of: account,
+                            to: hash,
+                            keepingOldFor: request.keepOldMilliseconds
+                        ),
                         action: "rotate the token of \(account.name)\(accounts.rights(of: account))\(kept)",
                         response: accounts.describe(account)
                     )
@@ -160,11 +164,19 @@ extension Accounts {
     /// Returns the command that gives an account the token with this hash, or nil if there is nothing to change.
     ///
     /// - Parameter milliseconds: how long the current token stays valid. Nil ends all other tokens at once.
-    fileprivate func rotation(of account: APIAccount, to hash: String, keepingOldFor milliseconds: UInt64?) throws(RPCFailure) -> LeaseCommand? {
+    fileprivate func rotation(of account: APIAccount, to hash: String, keepingOldFor milliseconds: UInt64?)
+        throws(RPCFailure) -> LeaseCommand?
+    {
         let hasOldToken = account.validHashes.count > 1
         func keepingCurrentToken(for milliseconds: UInt64) -> LeaseCommand {
             let stored = StoredAccount.active(account.role, tokenHash: hash, models: account.models)
-            return .rotateToken(account.name, to: stored, oldHash: account.tokenHash, milliseconds: milliseconds, version: self.table.version)
+            return .rotateToken(
+                account.name,
+                to: stored,
+                oldHash: account.tokenHash,
+                milliseconds: milliseconds,
+                version: self.table.version
+            )
         }
         guard hash != account.tokenHash else {
             // The account already has this token. The call changes something only if it ends an old token that is still

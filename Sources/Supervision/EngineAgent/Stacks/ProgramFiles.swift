@@ -119,8 +119,9 @@ enum ProgramFiles {
             (RemovedNames.problem(with: key) ?? ForeignKeys.problem(with: key)).map { message($0, at: [key]) }
         }
         guard wrongKeys.isEmpty else { throw ConfigurationError(wrongKeys.joined(separator: "\n")) }
-        do { entry.declaration = try SettingsDecoder(SettingsSources(untyped: keys)).decode(ProgramDeclaration.self) } catch
-        {
+        do {
+            entry.declaration = try SettingsDecoder(SettingsSources(untyped: keys)).decode(ProgramDeclaration.self)
+        } catch {
             throw ConfigurationError(message("\(error)", at: (error as? SettingsError)?.key ?? []))
         }
         if !entry.declaration.directory.hasPrefix("/") {
