@@ -186,6 +186,11 @@ package struct LeaseBatch: Hashable, Sendable {
     /// candidate only after the candidate has claimed or extended the lease.
     package var version: UInt8
 
+    /// The oldest version that can contain these operations.
+    package var oldestVersion: UInt8 {
+        self.operations.contains { if case .rotateToken = $0.command { true } else { false } } ? 9 : 8
+    }
+
     package init(
         clock: GlobalTime,
         date: UInt64 = 0,

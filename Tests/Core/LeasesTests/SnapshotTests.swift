@@ -150,7 +150,7 @@ import Testing
     @Test("a snapshot that violates the rules of the state is rejected")
     func rules() throws {
         func head(time: UInt64, token: UInt64, groups: Int) -> [UInt8] {
-            var bytes = Array("HFLS".utf8) + [7]
+            var bytes = Array("HFLS".utf8) + [8]
             bytes.append(varint: time)
             bytes.append(varint: token)
             bytes.append(varint: UInt64(groups))

@@ -78,10 +78,7 @@ extension Simulation {
         guard var proposal else { return }
         proposal.batch.durationPercent = max(proposal.batch.durationPercent, self.faults.durationPercent)
         // A leader of the older release writes the newer version only for a command that needs it.
-        let rotatesToken = proposal.batch.operations.contains {
-            if case .rotateToken = $0.command { true } else { false }
-        }
-        if !rotatesToken { proposal.batch.version = self.entryVersion(of: controller) }
+        proposal.batch.version = max(proposal.batch.oldestVersion, self.entryVersion(of: controller))
         switch self.options.sabotage {
         case .failingProposals where self.now > self.healAt: return self.failed(proposal.tag, .draining, controller)
         case .laggingClock where self.now > self.healAt:

@@ -45,7 +45,7 @@ extension LeaseBatch {
                 operations: operations,
                 version: version
             )
-            try reader.require(batch.version == version, "command")
+            try reader.require(version >= batch.oldestVersion, "command")
             return batch
         }
     }
