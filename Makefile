@@ -35,7 +35,8 @@ ROUNDS ?= 200
 ONLY ?=
 DURATION ?= 60
 RUNS ?= 10
-PREVIOUS ?= HEAD~1
+# The latest release before this commit, or else the previous commit.
+PREVIOUS ?= $(shell git describe --tags --abbrev=0 HEAD~1 2>/dev/null || echo HEAD~1)
 FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*.swift
 
 # `swift test` runs all tests in one process. Those that compute for a long time run separately, so that they do not
@@ -159,7 +160,7 @@ faults: build
 	Tests/Faults/rolling-restarts
 	Tests/Faults/rolling-restarts --round-trip-ms 300 --seconds 15
 
-test: setup
+test: $(if $(filter-out lint engine,$(or $(ONLY),all)),setup)
 	@Scripts/steps $(steps_of_test)
 
 # The tests for Python and the browser mostly wait, so the simulator uses the idle time.
@@ -290,7 +291,7 @@ screenshots: build
 
 # Measures claims while hostile clients put the highest possible load on the API. ATTACKS= selects their kinds.
 bench-api: build
-	Benchmarks/Scripts/hostile-clients --seconds $(DURATION) $(ATTACKS)
+	Tests/Faults/hostile-clients --seconds $(DURATION) $(ATTACKS)
 
 # Fuzzes each parser of external input for DURATION seconds. PARSERS= selects some of them.
 fuzz: setup

@@ -24,8 +24,8 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # test-upgrade builds the previous commit.
-          fetch-depth: 2
+          # The step upgrade builds the previous release.
+          fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
       - run: apt-get update && apt-get install -y --no-install-recommends make procps
       - run: HOLDFAST_STRICT=1 make ${{ matrix.target }}

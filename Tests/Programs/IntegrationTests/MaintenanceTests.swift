@@ -436,10 +436,17 @@ extension TestCluster {
         let previous = try #require(Self.previous)
         let cluster = try TestCluster(start: false)
         try await cluster.bootstrapAgain(with: previous)
-        for id in 1...3 as ClosedRange<UInt64> { try cluster.start(id, executable: previous) }
+        for id in 1...3 as ClosedRange<UInt64> {
+            // With frequent snapshots, each release must also read the snapshots of the other one.
+            try cluster.configure(
+                id,
+                ["raft": ["heartbeat-ms": 150, "election-timeout-ms": 1_500, "snapshot-threshold": 100]]
+            )
+            try cluster.start(id, executable: previous)
+        }
         try await cluster.whileHolding {
-            func restartAll(with executable: URL) async throws {
-                for id in 1...3 as ClosedRange<UInt64> {
+            func restart(_ ids: ClosedRange<UInt64>, with executable: URL) async throws {
+                for id in ids {
                     // Unlike a stop, a crash leaves the log's WAL for the other release to read.
                     if id == 2 { try await cluster.kill9(id) } else { #expect(try await cluster.terminate(id) == 0) }
                     try cluster.start(id, executable: executable)
@@ -450,11 +457,22 @@ extension TestCluster {
             try await cluster.succeed("account", "add", "app", "--role", "user", "--save", files[0])
             try await cluster.succeed("lease", "pin", "pinned")
             try await cluster.succeed("lease", "claim", "pinned", "--holder", "gone", "--for", "1s")
-            try await restartAll(with: program("holdfastd"))
-            try await cluster.succeed("account", "rotate", "app", "--keep-old-for", "1h", "--save", files[1])
+
+            // Rotate at the only upgraded controller, so that a leader of the previous release must apply the rotation.
+            try await restart(1...1, with: program("holdfastd"))
+            var first = try ClientConfiguration.load(path: cluster.clientFile)
+            first.controllers = [cluster.controllers[0].address]
+            try first.write(to: "\(cluster.directory)/first.json")
+            let rotation = try await run(
+                program("holdfast"),
+                ["account", "rotate", "app", "--keep-old-for", "1h", "--save", files[1]],
+                environment: ["HOLDFAST_CONFIG": "\(cluster.directory)/first.json"]
+            )
+            try #require(rotation.status == 0, "\(rotation.errors)")
+            try await restart(2...3, with: program("holdfastd"))
 
             for executable in [previous, program("holdfastd")] {
-                try await restartAll(with: executable)
+                try await restart(1...3, with: executable)
                 for file in files {
                     let client = try LeaseClient(.load(path: file))
                     #expect(try await client.check("pinned").holder == "gone")
