@@ -47,7 +47,7 @@ import Testing
                 holdfast account add mysql/0 --role agent --format json | grep '"account":"unit-mysql-0".*"token":"[0-9a-f]*"'
                 fails 1 holdfast account add alice --role admin
                 fails 1 holdfast account add bob --role user --save alice.json
-                fails 1 holdfast account remove admin
+                fails 64 holdfast account remove admin
                 python3 -c "import json; c = json.load(open('client.json')); c['controllers'] *= 2; print(json.dumps(c))" >twice.json
                 chmod 600 twice.json; HOLDFAST_CONFIG=twice.json holdfast status 2>&1 | grep 'answers at several addresses'
                 holdfast account list | grep 'user-alice *user'
@@ -108,7 +108,7 @@ import Testing
                 await '[ $(cat ?/log | grep -c "connected to another controller") -ge 12 ]'
                 await holdfast lease claim other --holder b
                 HOLDFAST_CONFIG=old.json holdfast status | grep 'clocks of both hosts'
-                fails 56 curl --insecure --cert stolen/controller.pem --key stolen/controller.key https://\(shell.cluster.controllers[1].address)/metrics
+                fails '5[256]' curl --insecure --cert stolen/controller.pem --key stolen/controller.key https://\(shell.cluster.controllers[1].address)/metrics
                 await grep "'check the clocks'" 2/log
                 echo garbage >2/data/identity/controller.pem
                 await grep identity-invalid 2/log

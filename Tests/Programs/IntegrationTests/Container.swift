@@ -36,8 +36,8 @@ enum Container {
         set -Ex
         # Repeats a command until it succeeds.
         await() { local -; set +x; local end=$((SECONDS + 90)); until eval "$*"; do [ $SECONDS -lt $end ]; sleep 0.1; done; }
-        # Runs a command, and expects that it exits with the status $1.
-        fails() { local status=0; "${@:2}" || status=$?; [ $status = $1 ] || { echo "status $status instead of $1: ${*:2}" >&2; false; }; }
+        # Runs a command, and expects that it exits with the status $1, which can be a pattern.
+        fails() { local status=0; "${@:2}" || status=$?; [[ $status == $1 ]] || { echo "status $status instead of $1: ${*:2}" >&2; false; }; }
         """#
 
     private static let functions = #"""

@@ -104,7 +104,7 @@ import Testing
                 await [ -e a ]
                 : >server.key
                 await 'grep "identity-invalid.*tls-key\|tls-key.*identity-invalid" 1/log'
-                fails 1 holdfastd check --config 1/holdfastd.json
+                fails 78 holdfastd check --config 1/holdfastd.json
                 holdfast lease list
                 issue other.test
                 await get company.pem other.test
@@ -134,10 +134,10 @@ import Testing
                     sed -i "s/127.0.0.1/$1/; s|-----BEGIN.*\"|$(sed 's/$/\\\\n/' company.pem | tr -d '\n')\"|" company.json
                     HOLDFAST_CONFIG=company.json holdfast lease list 2>&1
                 }
-                for key in rsa:1024 rsa-pss ed448 'ec -pkeyopt group:'{P-224,secp256k1}; do issue DNS:localhost; fails 1 check; done
+                for key in rsa:1024 rsa-pss ed448 'ec -pkeyopt group:'{P-224,secp256k1}; do issue DNS:localhost; fails 78 check; done
                 for key in rsa:2048 ed25519 'ec -pkeyopt group:'P-{521,384,256}; do issue IP:127.0.0.1,DNS:LocalHost; check; connect localhost; done
                 issue DNS:localhost -addext extendedKeyUsage=clientAuth
-                fails 1 check
+                fails 78 check
                 issue IP:127.0.0.1,DNS:other.test
                 connect 127.0.0.1
                 connect localhost | grep 'for another host'

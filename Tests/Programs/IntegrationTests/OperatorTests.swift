@@ -129,7 +129,7 @@ import Testing
                 done
                 check() { HOLDFASTD_MONITORED_LEASES="[$(seq -s, -f '{"lease":"l%g"}' $1)]" holdfastd check --config 1/holdfastd.json; }
                 check 100
-                fails 1 check 101
+                fails 78 check 101
                 """#
             )
         }

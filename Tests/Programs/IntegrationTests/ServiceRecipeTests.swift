@@ -75,7 +75,7 @@ import Testing
             systemctl stop a
             holdfast lease history haproxy | fails 1 grep app/a
             printf '%s\n' 'frontend web' 'mode http' 'bind :80' 'http-request return status 200' >/etc/haproxy/haproxy.cfg
-            serves() { ip netns exec $1 curl -sf 127.0.0.1; }
+            serves() { [ $(ip netns exec $1 curl -so /dev/null -w '%{http_code}' 127.0.0.1) = 200 ]; }
             failovers haproxy serves
             systemctl reload b
             await serves b

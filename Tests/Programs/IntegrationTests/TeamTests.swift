@@ -104,7 +104,7 @@ import Testing
                 """
                 \(try shell.codeBlock("Models", in: "cluster/accounts"))
                 holdfast lease claim db --model red --holder a --for 1h
-                fails 1 holdfast model revoke red backup
+                fails 64 holdfast model revoke red backup
                 holdfast lease watch --model red >changes &
                 await grep db changes
                 kill $!
@@ -120,14 +120,14 @@ import Testing
                 HOLDFAST_CONFIG=backup.json fails 1 holdfast lease list
                 holdfast model grant red backup
                 HOLDFAST_CONFIG=backup.json holdfast lease list
-                fails 1 holdfast model remove controller
+                fails 64 holdfast model remove controller
                 holdfast account add mysql/0 --role agent --model red
                 holdfast account remove mysql/0 | grep 'unchanged.*unit-mysql-0:red'
                 holdfast account remove mysql/0:red | grep removed
                 holdfast model add $(printf %064d 0)
-                fails 1 holdfast model add $(printf %065d 0)
+                fails 64 holdfast model add $(printf %065d 0)
                 holdfast account add many --role user $(printf -- '--model red %.0s' {1..40})
-                fails 1 holdfast account add more --role user $(printf -- '--model red %.0s' {1..41})
+                fails 64 holdfast account add more --role user $(printf -- '--model red %.0s' {1..41})
                 """
             )
         }

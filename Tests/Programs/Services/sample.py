@@ -2,7 +2,7 @@
 
 The last two arguments are Python code for the first process. It runs AT-START when the file `go` exists.
 """
-import os, pathlib, signal, socket, sys, time
+import os, pathlib, signal, socket, subprocess, sys, time  # noqa: F401, because the code of the rows uses these modules
 
 SIGNALS = {signal.SIGTERM: "TERM", signal.SIGABRT: "ABRT", signal.SIGWINCH: "WINCH", signal.SIGUSR1: "USR1", signal.SIGRTMIN + 3: "RT"}
 folder = pathlib.Path(sys.argv[1])
