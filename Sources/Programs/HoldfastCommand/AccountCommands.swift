@@ -92,7 +92,8 @@ struct NewTokenOptions: ParsableArguments {
             Terminal.printError(
                 "\(error)\n"
                     + (self.tokenFile == nil
-                        ? "If the change was applied, the token is \(new.token)" : "Repeat the command.")
+                        ? "If the change was applied, the token is \(new.token)\nRepeat the command with this token in --token-file."
+                        : "Repeat the command.")
             )
             return ExitStatus.unknown
         }

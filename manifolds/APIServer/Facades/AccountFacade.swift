@@ -191,7 +191,7 @@ extension Accounts {
         // An account has at most one old token. Replacing that token would disconnect the clients that still use it.
         guard !hasOldToken else {
             throw .notValid(
-                "the previous token of \(account.name) is still valid: wait for its end, or rotate without keeping the old token"
+                "the previous token of \(account.name) is still valid: wait for its end, or repeat the last rotation with the same token. A rotation that keeps no old token ends it at once"
             )
         }
         return keepingCurrentToken(for: milliseconds)
