@@ -179,7 +179,7 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
     ],
     targets: [
-        // Support: general code that knows nothing about workers or leases
+        // Support: general code, and the few values that the engine, the client and the supervisors of programs share
         .systemLibrary(
             name: "HoldfastCOpenSSL",
             path: "Sources/Support/C/COpenSSL",

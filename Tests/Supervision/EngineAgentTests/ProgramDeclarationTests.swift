@@ -7,7 +7,7 @@ import Testing
 
 @testable import EngineAgent
 
-@Suite(.timeLimit(.minutes(5))) struct ProgramPluginTests {
+@Suite(.timeLimit(.minutes(5))) struct ProgramDeclarationTests {
     private static let valid = #"{"command": ["sleep", "999"], "needs": ["port"]}"#
 
     /// Runs the valid plugin `job`, and then reloads with another text or without the file. Returns its number of
