@@ -97,8 +97,7 @@ package struct DurableState: Hashable, Sendable {
     /// The index of the first entry. If there are no entries, this is `snapshot.index + 1`.
     package var firstIndex: LogIndex
     package var entries: [Entry]
-    /// The payload sizes of the first entries. For the commands among these entries, the store has not loaded the
-    /// payloads into memory. See `Node.readEntry`.
+    /// The payload sizes in bytes of the oldest `entries`, whose commands the store has left on the disk to save memory. These commands have an empty payload in `entries`. `Node.readEntry` loads them when they are needed.
     package var releasedSizes: [Int] = []
 
     package init(term: Term, votedFor: ServerID?, snapshot: Snapshot?, firstIndex: LogIndex, entries: [Entry]) {
@@ -109,7 +108,7 @@ package struct DurableState: Hashable, Sendable {
         self.entries = entries
     }
 
-    /// The state with which a controller joins an existing cluster.
+    /// The empty state with which a new controller starts when it joins an existing cluster.
     package static let empty = DurableState(term: 0, votedFor: nil, snapshot: nil, firstIndex: 1, entries: [])
 
     /// Returns the state with which each controller of a new cluster starts. All controllers must use the same

@@ -1,9 +1,9 @@
 /// Whether Raft lets a controller serve clients, and why not. `ControllerHealth` adds the state of the other workers.
 package enum NodeHealth: String, Sendable {
     case healthy
-    /// Writes take long, but the other controllers are no faster. The controller still serves.
+    /// This controller's disk writes are slow, but the other controllers do not commit much sooner. The controller still serves clients.
     case diskSlow = "disk-slow"
-    /// A write takes much longer than the cluster needs for a commit.
+    /// A write to this controller's disk takes much longer than the cluster needs to commit an entry.
     case diskStalled = "disk-stalled"
     /// The controller has not applied entries that were committed seconds ago.
     case behind
@@ -31,10 +31,9 @@ struct HealthState {
     static let stalledWrite: Milliseconds = 2_000
     /// A write always counts as stalled after this time, even if commits are slow too.
     static let longestWrite: Milliseconds = 15_000
-    /// A disk counts as slow or stalled for this long after the last such write, so that the node's health does not
-    /// change with each write.
+    /// After the last slow or stalled write, the disk keeps that status for this long, so that the node's health does not change with each write.
     static let recovery: Milliseconds = 3_000
-    /// How long a node may be behind or without a leader, in addition to two election time-outs.
+    /// A node is unhealthy if it lags behind the leader, or has no leader, for longer than this time plus two election time-outs.
     static let longestLag: Milliseconds = 5_000
 
     var slowUntil: Milliseconds = 0
@@ -42,20 +41,20 @@ struct HealthState {
     /// When the latest stalled write began. That write counts as stalled until it ends.
     var stalledStart: Milliseconds?
     var leaderlessSince: Milliseconds?
-    /// An entry that the leader has reported as committed and that is not applied here, and the time of that report.
+    /// An entry that the leader has reported as committed but that this node has not applied yet, and the time of that report.
     var missing: (index: LogIndex, since: Milliseconds)?
-    /// See `Node.isCaughtUp`.
+    /// Whether this node has applied all entries up to a commit index that the leader has reported. Reset while the node has no leader. See `Node.isCaughtUp`.
     var hasAppliedLeaderCommit = false
 }
 
 extension Node {
-    /// Whether the node can serve, and has applied all entries that were committed when it found its leader.
+    /// Whether the node is healthy enough to serve clients, and has applied all entries that were committed when it first received a message from the leader.
     package var isCaughtUp: Bool {
         self.health.canServe && self.hasEnoughVoters
             && (self.core.role == .leader || self.healthState.hasAppliedLeaderCommit)
     }
 
-    /// See `NodeOptions.servesAlone`.
+    /// False while the cluster has only one voter and `NodeOptions.servesAlone` forbids serving clients in that case.
     var hasEnoughVoters: Bool { self.options.servesAlone || self.configuration.servers.count(where: \.isVoter) > 1 }
 
     /// Updates `health`, and makes a leader with a stalled disk resign. Call this after each event.
@@ -84,7 +83,7 @@ extension Node {
         if isStalled { self.resign(now: now) }
     }
 
-    /// Transfers the leadership if the other voters form a majority, and one of them has stored more than this node.
+    /// Transfers the leadership away from this node, whose disk has stalled. Does so only if the other reachable voters form a majority, and one of them has stored more entries than this node.
     private mutating func resign(now: Milliseconds) {
         guard self.core.role == .leader, now >= self.earliestTransfer else { return }
         let voters = self.configuration.voters.map(\.id)
@@ -95,9 +94,7 @@ extension Node {
         self.transferLeadership(to: nil, now: now)
     }
 
-    /// Whether the node ignores all messages, because its disk has stalled while writing a vote or a snapshot. During
-    /// the write of a vote, unsent replies would accumulate. During the write of a snapshot, replies would make the
-    /// leader send the snapshot again.
+    /// Whether the node ignores all messages, because its disk has stalled while writing a vote or a snapshot. Replies must wait until a vote is written, so they would pile up in memory. While a snapshot is being written, replies would make the leader send the snapshot again.
     var ignoresMessages: Bool {
         self.health == .diskStalled && (self.installing != nil || !self.election.unsavedVotes.isEmpty)
     }

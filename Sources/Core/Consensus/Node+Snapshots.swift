@@ -66,7 +66,7 @@ extension Node {
                 configurationIndex: metadata.configurationIndex,
                 data: data
             )
-            // Keep all entries that `RaftCore` keeps. It can ask the node to send them to a peer.
+            // Keep the same entries as `RaftCore`, because it can ask the node to send any of them to a peer.
             let first = max(self.log.firstIndex, index - LogIndex(trailing) + 1)
             self.log.compact(snapshot, keepingFrom: first)
             self.actions.append(.write(.compact(snapshot, keepingFrom: first), self.writes.addUnreported(now: now)))
@@ -96,11 +96,9 @@ extension Node {
         return count
     }
 
-    /// Frees the data of the snapshot and the payloads of old applied commands, which only peers that are far behind
-    /// need. Payloads of up to a quarter of `NodeOptions.trailingBytes` stay in memory.
+    /// Frees the data of the snapshot and the payloads of old applied commands, which only peers that are far behind need. Payloads of up to a quarter of `NodeOptions.trailingBytes` stay in memory.
     ///
-    /// Afterwards, the node can return messages whose `lacksData` is true. The driver must read the missing data from
-    /// its store, after all earlier writes have finished.
+    /// Afterwards, the node can return messages whose `lacksData` is true. Before sending such a message, the caller must wait for all earlier writes, and then read the missing data from the log store.
     package mutating func releaseMemory() {
         self.log.releaseMemory(upTo: self.appliedIndex, keeping: self.options.trailingBytes / 4)
     }
@@ -117,11 +115,9 @@ extension Node {
     }
 }
 
-/// The snapshots that this node is sending to peers. Each peer receives at most one snapshot at a time. A transfer has
-/// no time limit, because a second copy would only compete with the first one on a slow link.
+/// The snapshots that this node is sending to peers. Each peer receives at most one snapshot at a time. A transfer has no time limit, because on a slow link, a retry would only compete with the transfer that is still running.
 ///
-/// A peer rejects heartbeats until it has received the whole snapshot. After each rejection, `RaftCore` asks this node
-/// to send the snapshot again. The node ignores these repeated requests.
+/// A peer rejects heartbeats until it has received the whole snapshot. After each rejection, `RaftCore` asks this node to send the snapshot again. The node ignores these repeated requests.
 struct SnapshotTransfers {
     /// For each peer, the index of the snapshot that it is receiving. If the peer has not acknowledged the snapshot at
     /// the time `expiry`, the node can send the snapshot again. The time is `.max` until the driver has sent the last

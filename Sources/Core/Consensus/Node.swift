@@ -21,8 +21,7 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     package internal(set) var rejectedEvents: UInt64 = 0
     package internal(set) var health = NodeHealth.healthy
 
-    /// Reads a stored entry. The driver must set this if it starts the node with `DurableState.releasedSizes`. The node
-    /// then reads those entries one at a time when it applies them, and returns `replayed` instead of their outputs.
+    /// Reads an entry from the disk. The node's owner must set this if it has left payloads on the disk at the start; see `DurableState.releasedSizes`. The node then reads those entries one at a time when it applies them, and returns the action `replayed` instead of their outputs.
     package var readEntry: @Sendable (LogIndex) throws -> Entry? = { _ in nil }
 
     var healthState = HealthState()
@@ -50,7 +49,7 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     var appliedIndex: LogIndex
     /// The change of the members that this leader has appended but not applied yet.
     var pendingChange: (index: LogIndex, tag: UInt64)?
-    /// The peers that reject entries which they have acknowledged, and since when.
+    /// The peers that seem to have lost entries, because they reject entries that they acknowledged earlier. The value is the time of the first such rejection.
     var forgetfulPeers: [ServerID: Milliseconds] = [:]
     /// A snapshot from the leader that is being written to the disk, and the state that was decoded from it. Nil if
     /// there is none. During the write, the node applies no entries.
@@ -60,12 +59,11 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     /// The total size of the payloads that the node has applied since its last snapshot, in bytes.
     var bytesSinceSnapshot = 0
     var hasTakenSnapshot = false
-    /// The size of `machine` in the last snapshot.
+    /// The value of `machine.size` when the last snapshot was taken or restored.
     var sizeInSnapshot: Int
-    /// The end of the current period of `NodeOptions.quietPeriod`, and the bytes that the node has applied in this
-    /// period.
+    /// The current measuring period, which lasts `NodeOptions.quietPeriod`: when it ends, and how many payload bytes the node has applied in it. The node uses this to detect that the cluster is nearly idle.
     var period: (end: Milliseconds, bytes: Int)
-    /// Whether the purpose of the next snapshot is to free memory after a quiet period.
+    /// Whether the node takes its next snapshot early to free memory, because the cluster was nearly idle; see `NodeOptions.quietPeriod`.
     package internal(set) var freesMemory = false
     /// The term in which this node is the leader, and the last index of its log when it was elected. Nil if this node
     /// is not the leader.
@@ -136,11 +134,9 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
         return self.finish(now: now)
     }
 
-    /// Handles one event and returns the actions that the driver must carry out. `now` must not be earlier than in the
-    /// previous call.
+    /// Handles one event and returns the actions that the caller must carry out. `now` must not be earlier than in the previous call.
     ///
-    /// - Parameter beginWrite: lets the driver write received entries while the node applies earlier ones. If it
-    ///   returns true, the driver has begun this `write` action, and the node does not return the action.
+    /// - Parameter beginWrite: lets the caller start writing received entries to the disk while the node applies earlier entries. Return true if you have started the write. The node then leaves that `write` out of the returned actions.
     package mutating func handle(
         _ event: NodeEvent,
         now: Milliseconds,

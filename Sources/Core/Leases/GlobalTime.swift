@@ -10,9 +10,7 @@ package struct GlobalTime: Hashable, Comparable, Sendable {
     package init(milliseconds: UInt64) { self.milliseconds = milliseconds }
 
     package static let zero = GlobalTime(milliseconds: 0)
-    /// The time at which simulations and clusters with fault injection begin: 50 days, or more than 2³² milliseconds.
-    /// A replica that has applied no entries still has the time 0. It is then days behind, as it would be in an old
-    /// cluster.
+    /// The global time at which simulations and clusters with fault injection begin: 50 days, which is more than 2³² milliseconds. A replica that has applied no entries still has the time 0. So tests include a replica whose time is days behind, as happens in a cluster that has run for long.
     package static let startOfTests = GlobalTime(milliseconds: 50 * 86_400_000)
     package static let distantFuture = GlobalTime(milliseconds: .max)
 
@@ -24,7 +22,7 @@ package struct GlobalTime: Hashable, Comparable, Sendable {
         return GlobalTime(milliseconds: overflow ? .max : sum)
     }
 
-    /// The latest `notAfter` that an operation may have at this time.
+    /// The latest deadline (`LeaseOperation.notAfter`) that an operation may have at this global time.
     package var horizon: GlobalTime { self.advanced(byMilliseconds: LeaseLimits.notAfterHorizonMilliseconds) }
 
     /// Returns the number of milliseconds from this time to `later`. Returns 0 if `later` is not after this time.

@@ -1,13 +1,10 @@
 import Glibc
 
-/// Identifies the program that claims or holds a lease: by a name, which people can read, and optionally by an
-/// *instance*. Programs with the same name choose different random instances, so that only one of them can hold the
-/// lease.
+/// Identifies the program that claims or holds a lease: by a name, which people can read, and optionally by an *instance*. Programs with the same name choose different random instances, so that only one of them can hold the lease.
 ///
 /// A holder can publish a *value* with its claim, for example its address. Comparisons of holders ignore the value.
 ///
-/// Log entries and snapshots store all parts as one text. The instance and the value each follow after a separator,
-/// which the parts cannot contain.
+/// Log entries and snapshots store the name, the instance and the value as one text. They are separated by control characters, which none of the three may contain.
 package struct Holder: Hashable, Sendable {
     /// The control character "unit separator", which precedes the instance.
     package static let separator = UInt8(0x1F)
@@ -16,7 +13,7 @@ package struct Holder: Hashable, Sendable {
 
     package static func isSeparator(_ byte: UInt8) -> Bool { byte == Self.separator || byte == Self.valueSeparator }
 
-    /// All parts, with their separators.
+    /// The name, the instance and the value as one text, with the separators between them.
     package let text: String
 
     package init(text: String) { self.text = text }
@@ -45,8 +42,7 @@ package struct Holder: Hashable, Sendable {
         }
     }
 
-    /// Returns the user to which the name of a holder or of a pin's entity belongs. This is `alice` for `alice`,
-    /// `user-alice` and `alice/backup`.
+    /// Returns the user who owns a name. The name is that of a holder, or of an entity that pins a lease. For example, the owner of `alice`, `user-alice` and `alice/backup` is `alice`.
     package static func owner(of name: String.UTF8View) -> String {
         String(decoding: Self.ownerBytes(of: name), as: UTF8.self)
     }

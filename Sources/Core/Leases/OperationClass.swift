@@ -1,14 +1,11 @@
-/// Determines which operations are rejected first when the cluster is overloaded. Claims are rejected first, then
-/// extensions, and critical operations last. An operation that is not due ranks as a claim; see `Assessment`.
+/// Determines which operations are rejected first when the cluster is overloaded. Claims are rejected first, then extensions, and critical operations last. An operation that is not needed yet, such as a very early extension, is treated as a claim; see `Assessment`.
 package enum OperationClass: Int, Hashable, Comparable, CaseIterable, Sendable {
-    /// All operations on the controllers' own leases. For other leases, only revokes, pins and unpins. Also changes of
-    /// accounts.
+    /// All operations on the controllers' own leases, all changes of accounts, and the revokes, pins and unpins of other leases.
     case critical
-    /// Extensions, claims by the current holder, and `resolve` commands. They are more important than claims, because
-    /// each lease that is lost leads to new claims.
+    /// Extensions, claims by the current holder, and `resolve` commands. They are more important than new claims, because a rejected extension can make a lease expire, which leads to even more claims.
     case extend
     case claim
-    /// Linearizable reads. They are not written to the log, so each batch can include all of them.
+    /// Linearizable reads. They take no space in a log entry, so the leader can add all waiting reads to its next batch.
     case read
 
     package static func < (left: OperationClass, right: OperationClass) -> Bool { left.rawValue < right.rawValue }
@@ -18,7 +15,7 @@ package enum OperationClass: Int, Hashable, Comparable, CaseIterable, Sendable {
 package enum OperationKind: Int, Sendable, Hashable, CaseIterable {
     case claim, extend, revoke, pin, unpin, resolve, account
 
-    /// Whether such a command is successful only if the lease is granted.
+    /// Whether the command asks to get or keep a lease, so that it succeeds only with the result `granted`.
     package var requestsLease: Bool { self == .claim || self == .extend }
 }
 

@@ -5,13 +5,11 @@ package struct Grant: Hashable, Sendable {
     package var token: FencingToken
     /// The rest of the granted time, in milliseconds of global time.
     package var remainingMilliseconds: UInt64
-    /// The version of the session, if this lease is a session or belongs to one, and 0 otherwise. The version increases
-    /// each time that the holder loses a lease in the session without revoking it.
+    /// Lets a client detect that a lease in its session was taken away. The version of a session increases each time that the holder loses one of the session's leases without giving it up. The value is 0 if this lease neither is a session nor belongs to one.
     ///
-    /// If an extension of the session returns the same version as the claim of a lease in it, the holder still has this
-    /// lease.
+    /// If extending the session returns the same version as the earlier claim of a lease in that session, the holder still has this lease.
     package var sessionVersion: UInt64
-    /// Whether a pin keeps the lease for its holder. Only the result `held` of a log entry sets this.
+    /// Whether a pin keeps the lease from expiring. This is set only in the result `held`, and only if that result comes from applying a log entry.
     package var isPinned = false
 
     package init(holder: Holder, token: FencingToken, remainingMilliseconds: UInt64, sessionVersion: UInt64 = 0) {
@@ -31,8 +29,7 @@ package enum OperationResult: Hashable, Sendable {
     /// The extension or revoke had no effect, because the lease is free. A revoke that names a holder also gets this
     /// result if another holder has the lease.
     case notHeld
-    /// The claim had no effect, because the session to which the holder's instance belongs has ended or does not exist.
-    /// Or the holder already has the lease, but with a time limit of its own.
+    /// A claim asked for a lease that lasts as long as the holder's session, and had no effect. Either that session has ended or does not exist, or the holder already has the lease with a time limit of its own.
     case noSession
     case revoked
     /// An operator has revoked the lease, so it cannot be extended any more. It ends when the remaining time has
@@ -46,8 +43,7 @@ package enum OperationResult: Hashable, Sendable {
     case expired
     /// The operation violates a rule that every replica checks. The text names the rule.
     case invalid(String)
-    /// The state has reached a limit, which the text names. The operation was not applied and never will be. To try
-    /// again later, use a new id. A `resolve` can keep its id.
+    /// The operation would exceed a limit of the lease state, which the text names. The operation was not applied and never will be. To try again later, use a new operation id. Only a `resolve` can be repeated with the same id.
     case refused(String)
     /// The result of a `resolve`, which asks whether another operation was applied.
     ///
@@ -88,7 +84,7 @@ package struct Lease: Hashable, Sendable {
     /// Whether an operator has revoked the lease. Such a lease ends when its granted time has passed, even if it is
     /// pinned.
     package var isRevoking: Bool
-    /// See `Grant.sessionVersion`.
+    /// The version of the session that this lease is or belongs to, or 0; see `Grant.sessionVersion`.
     package var sessionVersion: UInt64
 
     package init(
@@ -134,8 +130,7 @@ package enum LeaseEvent: Hashable, Sendable {
 }
 
 extension [LeaseEvent] {
-    /// Whether the end of a tenure is directly followed by a grant of the same lease, as it is if there was a
-    /// candidate.
+    /// Whether these events show a lease passing directly from one holder to the next. This happens if a candidate was waiting for the lease.
     package var containsHandover: Bool {
         zip(self, self.dropFirst()).contains { if case .claimed(let key, _, _) = $1 { key == $0.key } else { false } }
     }

@@ -109,7 +109,7 @@ extension Hashable {
 
 /// Finds a text in other texts, with one step for each of their bytes. Uses "shift-and" (Baeza-Yates and Gonnet, 1992).
 struct TextSearch {
-    /// For each byte, one bit for each position at which it occurs in the text.
+    /// For each byte value, a mask with one bit for each position at which that value occurs in the search text.
     private var positions = [UInt64](repeating: 0, count: 256)
     private var lastPosition: UInt64 = 0
 

@@ -1,4 +1,4 @@
-/// The configurations in a log and in its snapshot, with their indexes.
+/// The cluster configurations (lists of members) in a Raft log and in its snapshot, each with its log index.
 struct ConfigurationHistory {
     typealias Item = (index: LogIndex, configuration: ClusterConfiguration)
 
@@ -13,7 +13,7 @@ struct ConfigurationHistory {
     /// Returns the configuration that applies after the entry at `index`.
     func item(at index: LogIndex) -> Item { self.items.last { $0.index <= index } ?? self.items[0] }
 
-    /// Records that `entries` have replaced all entries from `index` on.
+    /// Records the configurations among `entries`, which have replaced all log entries from `index` on.
     mutating func append(_ entries: some Sequence<Entry>, at index: LogIndex) {
         while self.items.count > 1, self.newest.index >= index { self.items.removeLast() }
         for (index, entry) in zip(index..., entries) {

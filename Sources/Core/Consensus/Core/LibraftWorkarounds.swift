@@ -17,12 +17,9 @@ package struct LibraftWorkarounds: OptionSet, Hashable, Sendable {
     /// The network can deliver a rejection after a newer acknowledgement. libraft can then send entries again that the
     /// follower has already acknowledged. Other parts of libraft assume that this never happens.
     package static let staleReject = LibraftWorkarounds(rawValue: 1 << 1)
-    /// Removes entries from a leader's message if this controller's snapshot already contains them. The entries are
-    /// committed, so the leader's are the same as those in the snapshot.
+    /// Removes entries from a leader's message if this controller's snapshot already contains them. This is safe, because the entries are committed, so the leader cannot have different ones.
     ///
-    /// libraft compares the message with its own log. If this log no longer contains the entries, libraft would reject
-    /// the message, and also each repetition of it. If the message begins with entry 1, libraft would even append the
-    /// old entries to the end of the log.
+    /// libraft compares the message with its own log. If this log no longer contains the entries, libraft would reject the message, and also each repetition of it. If the message begins with entry 1, libraft would even append the old entries to the end of the log.
     package static let compactedPrefix = LibraftWorkarounds(rawValue: 1 << 2)
     /// Sets `lastIndex` to 0 in the reply to a leader of an older term, so that the reply acknowledges no entries.
     ///
@@ -38,16 +35,11 @@ package struct LibraftWorkarounds: OptionSet, Hashable, Sendable {
     package static let lateVotes = LibraftWorkarounds(rawValue: 1 << 4)
     /// When this controller rejects a pre-vote request with an older term, it sends its current term to the candidate.
     ///
-    /// libraft would send the term from the request instead. A candidate with an old term would then never receive the
-    /// current one, and could not be elected. If it has the longest log and the others need its vote, they cannot be
-    /// elected either. The cluster would have no leader.
+    /// libraft would send the term from the request instead. A candidate with an old term would then never learn the current term, and could not be elected. If that candidate has the longest log, it also refuses to vote for the other controllers. If they need its vote, the cluster would have no leader.
     package static let preVoteTerm = LibraftWorkarounds(rawValue: 1 << 5)
-    /// Runs a leader's timer at most once per heartbeat interval.
+    /// Makes a leader handle its heartbeat timer at most once per heartbeat interval.
     ///
-    /// libraft requests a run for each follower that needs a heartbeat, so two runs can be only a moment apart. In each
-    /// run, libraft repeats all unacknowledged entries to the followers that have sent nothing since the previous run.
-    /// Without this limit, followers would often have no time to answer, and the repeated entries would slow down the
-    /// replication.
+    /// libraft makes the timer fire whenever any follower needs a heartbeat, so it can fire twice within a moment. Each time, libraft sends all unacknowledged entries again to the followers that have not replied since the previous time. Without this limit, followers would often have no time to reply, and the repeated entries would slow down the replication.
     package static let timerClamp = LibraftWorkarounds(rawValue: 1 << 6)
     /// In a cluster with only one controller, begins a new term at each start of that controller.
     ///
@@ -65,10 +57,9 @@ package struct LibraftWorkarounds: OptionSet, Hashable, Sendable {
     /// index is wrong unless the configuration comes first. If a later leader then replaced the configuration entry,
     /// libraft would keep using the configuration.
     package static let changeFirst = LibraftWorkarounds(rawValue: 1 << 9)
-    /// Before a follower appends a configuration, tells libraft that the previous one is committed.
+    /// Before a follower appends a configuration, tells libraft that the previous configuration is committed.
     ///
-    /// libraft stores only the committed configuration and the newest one. If a later leader replaces the newest one,
-    /// libraft would go back by two changes. Two majorities could then have no controller in common.
+    /// libraft stores only two configurations: the newest one, and the last one that it has seen committed. If a later leader removes the newest one, libraft returns to the other, which could be two changes old. Majorities of configurations that are two changes apart can have no controller in common.
     package static let settlePrevious = LibraftWorkarounds(rawValue: 1 << 10)
     /// A leader changes the members only after it has committed an entry of its own term.
     ///
@@ -132,8 +123,7 @@ extension RaftCore {
         }
     }
 
-    /// Prepares libraft for a message, if this controller is not a voter. Returns true if libraft now treats it as a
-    /// voter. The caller must undo this after the step. See `LibraftWorkarounds.standbyVotes`.
+    /// If `message` requests a vote and this controller is not a voter, makes libraft treat it as a voter for the moment. Returns true in that case. The caller must then call `setVoter(false)` after libraft has handled the message. See `LibraftWorkarounds.standbyVotes`.
     mutating func prepareStandby(for message: Message) -> Bool {
         if case .appendEntries = message, message.term >= self.term { self.tracked.lastLeaderContact = self.now }
         guard case .requestVote = message, self.isOn(.standbyVotes), self.tracked.pendingInstall == nil,
@@ -203,9 +193,9 @@ extension RaftCore {
         return last + self.options.heartbeatInterval
     }
 
-    /// Updates `lastLeaderTimeout`, the time at which this leader last ran its timer. Call this after every step.
+    /// Updates `lastLeaderTimeout`, the time at which this leader last handled its heartbeat timer. Call this after libraft has handled any event.
     ///
-    /// - Parameter hasTimedOut: whether libraft ran its timer in this step.
+    /// - Parameter hasTimedOut: whether that event was a timeout.
     mutating func updateLeaderTimeout(hasTimedOut: Bool) {
         if self.role != .leader {
             self.tracked.lastLeaderTimeout = nil

@@ -8,7 +8,7 @@
 package struct RaftCore: ~Copyable {
     package let server: Server
     package let options: RaftCoreOptions
-    /// The update that results from the start. `Node` must carry it out before it calls `step`.
+    /// The update that libraft returned when it was started. `Node` must carry it out before it calls `step`.
     package internal(set) var startUpdate: RaftCoreUpdate
     package internal(set) var workaroundCounts: WorkaroundCounts
 
@@ -35,7 +35,7 @@ package struct RaftCore: ~Copyable {
         /// time at which this controller became the leader. Nil if it is not the leader. See
         /// `LibraftWorkarounds.timerClamp`.
         var lastLeaderTimeout: Milliseconds?
-        /// When the last message of a current leader arrived.
+        /// When this controller last received an `appendEntries` from a leader of the current or a later term.
         var lastLeaderContact: Milliseconds = 0
         /// The fatal error that has stopped this `RaftCore`. All later calls of `step` throw it again.
         var failure: RaftCoreError?

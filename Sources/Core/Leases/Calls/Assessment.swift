@@ -1,16 +1,14 @@
-/// How urgent an operation is and what it costs, according to one replica. This affects only when the operation is
-/// proposed, and never its result.
+/// How urgent an operation is and what it costs, judged from one controller's copy of the lease state. This affects only when the leader proposes the operation, and never its result.
 ///
-/// An operation is *due* if it renews a lease after a quarter of its duration, revokes a held lease, or belongs to the
-/// controllers. Any other operation ranks as a claim, because a client can send any number of such operations.
+/// An operation is *due* if it renews a lease after at least a quarter of the lease's duration, revokes a held lease, or belongs to the controllers. Any other operation gets the low priority of a claim, because a client can send any number of such operations.
 package struct Assessment: Sendable, Hashable {
-    /// Whether an operation can wait for others, to share a message and a log entry with them.
+    /// Whether an operation may be held back, so that it can share a network message and a log entry with other operations.
     package enum Urgency: Sendable, Hashable {
         /// A program may be waiting for the result, as for a claim, a revoke or the first extension after a grant.
         case immediate
-        /// A due renewal that its holder has sent late. Its lease has this many milliseconds left.
+        /// A renewal that arrives when less than 40% of the requested duration is left. The value is the lease's remaining time in milliseconds.
         case late(UInt64)
-        /// A due renewal in time, or a repeated candidacy. The lease or the candidacy has this many milliseconds left.
+        /// A renewal that arrives with enough time to spare, or a request to stay a candidate for a lease. The value is the remaining time of the lease or the candidacy, in milliseconds.
         case routine(UInt64)
     }
 
@@ -19,14 +17,14 @@ package struct Assessment: Sendable, Hashable {
     /// For a renewal by the current holder, the remaining time of the lease in milliseconds.
     package var remainingMilliseconds: UInt64?
     package var urgency = Urgency.immediate
-    /// How much of a log entry's limit the operation uses, in bytes.
+    /// How many bytes the operation counts towards the size limit of a log entry.
     package var bytes: Int
-    /// The number of results that the replica stores.
+    /// How many results of recent operations the lease state stores. Results are kept to recognize repeated operations.
     package var storedResults = 0
     /// How long the replicas would store the operation's result, in seconds.
     package var resultSeconds = 0
     package var isSession = false
-    /// For a renewal or a revoke, the token of the tenure. Otherwise 0.
+    /// For a renewal or a revoke, the current fencing token of the lease. Otherwise 0.
     package var token: UInt64 = 0
     /// `addedBytes` is how many bytes the operation would add to the state. `stateBytes` is the current size of the
     /// state.
@@ -38,7 +36,7 @@ package struct Assessment: Sendable, Hashable {
         self.bytes = bytes
     }
 
-    /// Assesses an operation by its kind alone. `nil` stands for a linearizable read.
+    /// Assesses an operation without reading the lease state. `nil` stands for a linearizable read.
     package init(_ operation: LeaseOperation?) {
         let operationClass = operation.map {
             $0.command.key?.isSingularController == true ? .critical : OperationClass($0.kind)
@@ -46,10 +44,10 @@ package struct Assessment: Sendable, Hashable {
         self.init(operationClass ?? .read, bytes: operation?.approximateBytes ?? 64)
     }
 
-    /// The class in whose queue this operation waits. An operation that is not due waits with the claims.
+    /// The class that decides in which of the leader's queues this operation waits. If `isDue` is false, the operation waits with the claims, which are rejected first in an overload.
     package var rank: OperationClass { self.isDue ? self.operationClass : .claim }
 
-    /// Sets `resultSeconds`. Call this again when the operation's `notAfter` has changed.
+    /// Computes `resultSeconds` from the operation's deadline, `notAfter`. Call this again when that deadline has changed.
     package mutating func setResultSeconds(of operation: LeaseOperation, now: GlobalTime) {
         var notAfter = operation.notAfter
         if case .resolve(_, _, let queried) = operation.command { notAfter = max(notAfter, queried) }
@@ -63,22 +61,20 @@ extension LeaseState {
     package func assess(_ operation: LeaseOperation?) -> Assessment {
         var assessment = Assessment(operation)
         guard let operation, let key = operation.command.key else { return assessment }
-        // Only claims and extensions of the controllers' own leases are always due. Pins and revokes of these leases
-        // are assessed as usual, because operators can send them too.
+        // Claims and extensions of the controllers' own leases always keep their high priority. Pins and revokes of these leases are assessed like those of any other lease, because operators can send them too.
         guard !(key.isSingularController && operation.kind.requestsLease) else { return assessment }
         assessment.isDue = false
         assessment.storedResults = self.results.count
         assessment.setResultSeconds(of: operation, now: self.globalTime)
 
         (assessment.addedBytes, assessment.stateBytes) = (self.growth(by: operation.command).bytes, self.bytes)
-        // Replicas copy the lease's list of pins for each such operation.
+        // Count extra bytes for a pin or an unpin, because every replica must copy the lease's list of pins to apply it.
         if operation.kind == .pin || operation.kind == .unpin { assessment.bytes += 16 * self.pins(key).count }
         guard let slot = self.table.slot(of: key) else { return assessment }
         let lease = self.table.leases[slot]
         let isHolder = operation.holder.map { self.table.isHeld(slot, by: $0) } ?? true
         if operation.kind == .revoke || operation.kind == .claim && !isHolder {
-            // Replicas may have to search all candidates. The extra size limits the time that they need for one log
-            // entry.
+            // To apply this operation, replicas may have to search all candidates for the lease. Count extra bytes, so that fewer such operations fit into one log entry and the entry stays quick to apply.
             assessment.bytes += 8 * (self.table.candidates.byLease[key]?.count ?? 0)
         }
         if !isHolder, case .candidate(_, let holder, _, _, requestsHandover: false) = operation.command,
@@ -97,8 +93,7 @@ extension LeaseState {
         let remaining = self.remaining(lease.end)
         (assessment.operationClass, assessment.remainingMilliseconds) = (.extend, remaining)
         assessment.isSession = key.isSession
-        // When an overloaded cluster grants longer extensions, holders renew while more time is left. Claims and
-        // sessions never get longer grants.
+        // A renewal is due when at most three quarters of the granted duration are left. An overloaded cluster grants more than the requested duration, so scale that threshold too. Claims and sessions never get longer grants.
         let percent = operation.kind == .extend && !key.isSession ? self.durationPercent : 100
         assessment.isDue = remaining * 400 / 3 / requested <= percent
         if assessment.isDue, lease.token <= self.tokenBySecond.previous.rawValue {
@@ -107,7 +102,7 @@ extension LeaseState {
         return assessment
     }
 
-    /// Returns false if an operation on a held lease is expired, repeated or invalid.
+    /// Returns false if an operation would not change the held lease in `slot`, because the operation is too late, repeated or invalid.
     private func canTakeEffect(_ operation: LeaseOperation, on key: LeaseKey, _ slot: Int) -> Bool {
         if case .revoke(_, holder: nil, force: false) = operation.command, self.table.leases[slot].isRevoking {
             return false

@@ -1,4 +1,4 @@
-/// The outcome of one of several operations.
+/// The outcome of one operation, with an index that shows to which of several operations it belongs.
 package struct IndexedOutcome: Sendable, Hashable {
     /// Identifies the operation for its receiver, for example by its position in a call; see `Submission.address`.
     package var index: Int
@@ -10,7 +10,7 @@ package struct IndexedOutcome: Sendable, Hashable {
     }
 }
 
-/// Receives the outcomes of many submissions, exactly one for each. Those of one log entry usually arrive together.
+/// Receives the outcomes of many submitted operations, exactly one outcome per operation. The outcomes of operations in the same log entry usually arrive together.
 package final class ReplyReceiver: Sendable {
     fileprivate let receive: @Sendable ([IndexedOutcome]) -> Void
 

@@ -11,7 +11,7 @@ package struct Submission: Sendable {
     package fileprivate(set) var assessment: Assessment
     /// The submission is rejected if it is not proposed before this time.
     package let deadline: Uptime
-    /// Once this is cancelled, the submission is dropped if it still waits on this controller.
+    /// When this token is cancelled, this controller drops the submission, provided that it is still in a local queue.
     package let cancellation: CancellationToken?
     package let address: ReplyAddress
 
@@ -31,7 +31,7 @@ package struct Submission: Sendable {
         self.address = address
     }
 
-    /// Creates a submission of the controller itself.
+    /// Creates a submission for an operation that comes from the controller itself, not from a client.
     ///
     /// - Parameter reply: called exactly once, from any thread. It must not block.
     package init(
@@ -55,8 +55,7 @@ package struct Submission: Sendable {
 }
 
 extension LeaseState {
-    /// Copies the current size of the state and its number of stored results into each claim's assessment. The leader's
-    /// queue checks its limits against these numbers, and they may have grown while the claim waited in the outbox.
+    /// Copies the current size of the state and its number of stored results into each claim's assessment. The leader's queue checks its limits against these numbers, and they may have grown while the claim waited to be sent to the leader.
     package func updateSizes(in submissions: inout [Submission]) {
         for index in submissions.indices where submissions[index].assessment.rank == .claim {
             submissions[index].assessment.storedResults = self.results.count

@@ -1,5 +1,6 @@
-// A candidate waits for a held lease, and gets it with the log entry that ends the current tenure. A standby is a
-// candidate that has named this tenure. Its candidacy can be long, because it is shortened when the tenure ends.
+// The rules for candidates. A candidate is a client that waits for a held lease. It gets the lease in the same log entry that ends the current holder's tenure.
+//
+// A standby is a candidate whose request has named the current holder's fencing token. Its candidacy is shortened when that holder's tenure ends. So a standby can ask for a long candidacy, and still blocks the lease only briefly if it was killed.
 
 extension LeaseState {
     /// Makes a client a candidate for a held lease. A client that already is a candidate keeps its position. Returns
@@ -22,8 +23,7 @@ extension LeaseState {
         var candidate = Candidate(holder: holder, end: limit, priority: priority, isStandby: isStandby)
         if let (index, old) = self.table.candidates.find(holder, for: key) {
             if self.tenureEnd(of: old) != nil {
-                // An older, short candidacy can arrive late. It must not shorten the long candidacy of a standby, which
-                // would then lose its position.
+                // An earlier request of this client, with a short duration, can arrive late. It must not shorten the client's long candidacy as a standby. Otherwise the candidacy would end early, and the client would lose its position in the queue.
                 if old.isStandby, case .time(let oldEnd) = old.end, case .time(let newEnd) = limit, newEnd < oldEnd {
                     (candidate.end, candidate.isStandby) = (old.end, true)
                 }
@@ -37,14 +37,14 @@ extension LeaseState {
         return self.table.candidates.append(candidate, for: key) ? nil : .tooManyCandidates
     }
 
-    /// Returns false if the client is not a candidate.
+    /// Removes `holder` from the candidates for a lease. Returns false if it was not a candidate.
     mutating func withdrawCandidate(_ holder: Holder, for key: LeaseKey) -> Bool {
         guard let (index, _) = self.table.candidates.find(holder, for: key) else { return false }
         self.table.candidates.remove(at: [index], for: key)
         return true
     }
 
-    /// Revokes a lease for a candidate, if the holder has a lower priority and the lease is not pinned.
+    /// Revokes the lease in `slot`, so that a candidate with this `priority` can get it. Does nothing if the lease is pinned, or if its holder has the same or a higher priority.
     mutating func requestHandover(of slot: Int, priority: UInt8) {
         let lease = self.table.leases[slot]
         if priority > lease.priority, !lease.isRevoking, !lease.isPinned { self.markRevoking(slot) }
@@ -55,7 +55,7 @@ extension LeaseState {
     mutating func grantToBestCandidate(_ key: LeaseKey) {
         guard self.table.candidates.count > 0 else { return }
         self.removeEndedCandidacies(for: key)
-        // Any number of standbys may have been killed. Together, they can block the lease only until this time.
+        // Standbys that were killed could get the lease one after another. Make the candidacies of all standbys end by the same time, so that together they block the lease only briefly.
         let latestEnd = self.globalTime.advanced(byMilliseconds: LeaseLimits.standbyGrantMilliseconds)
         self.table.candidates.shortenStandbys(of: key, to: latestEnd.milliseconds)
         let best = self.table.candidates.byLease[key]?.enumerated().max { $0.element.priority < $1.element.priority }
@@ -76,7 +76,7 @@ extension LeaseState {
         switch candidate.end {
         case .time(let end): return end > self.globalTime.milliseconds ? .time(end) : nil
         case .session(let slot, let token):
-            // A later session with the same name does not continue the candidacy.
+            // Compare the fencing token, because the slot may now contain a later session. The candidacy ends with its original session, even if the later one has the same name.
             let exists = slot < self.table.leases.count && self.table.leases[slot].token == token
             return exists && self.table.isOpenSession(slot) ? .session(slot) : nil
         }
@@ -96,7 +96,7 @@ extension LeaseState {
         let keys = self.table.candidates.byLease.compactMap { key, all in
             all.contains { self.tenureEnd(of: $0) == nil } ? key : nil
         }
-        // If there are too many for one log entry, all replicas must choose the same ones.
+        // One log entry removes only a limited number of candidacies. Sort the keys, so that all replicas remove the same ones.
         let hashes = keys.map(\.stableHash)
         let order = keys.indices.sorted { hashes[$0] == hashes[$1] ? keys[$0] < keys[$1] : hashes[$0] < hashes[$1] }
         let smallestCount = self.table.candidates.count - LeaseLimits.expiriesPerBatch

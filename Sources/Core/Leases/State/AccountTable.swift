@@ -1,6 +1,6 @@
 /// What an account may do. docs/leases/api.md lists the permissions.
 package enum Role: String, Sendable, CaseIterable, Codable {
-    /// A Juju application or one of its units.
+    /// The role for a Juju application or one of its units.
     case agent
     case user
     case `operator`
@@ -13,14 +13,15 @@ package enum Role: String, Sendable, CaseIterable, Codable {
 package enum StoredAccount: Sendable, Hashable, Codable {
     /// `models` are the numbers of the models that the account can use, beginning with its default model.
     case active(Role, tokenHash: String, models: [UInt64])
-    /// Hides an administrator with the same name in the `cluster.json` of any controller. Under a reserved name, it
-    /// records that an administrator has removed the controller at an address.
+    /// Marks an administrator as removed. A controller's `cluster.json` may still list the administrator, and this record overrides that file.
+    ///
+    /// The case has a second use. Stored under a reserved name that is derived from an address, it records that the controller at that address was removed from the cluster.
     case removedAdministrator
 
     var tokenHash: String? { if case .active(_, let hash, _) = self { hash } else { nil } }
 }
 
-/// The previous token of an account, which a rotation has kept valid.
+/// The previous secret token of an account. After the token was replaced by a rotation, it stays valid until `end`.
 package struct OldToken: Sendable, Hashable, Codable {
     package var hash: String
     /// The global time in milliseconds after which the token is removed.
@@ -33,7 +34,7 @@ package struct StoredModel: Sendable, Hashable, Codable {
     /// Identifies the model in the `models` of an account. The first model has the number 0. A number is never used
     /// again, so access to a removed model does not apply to a new model.
     package var number: UInt64
-    /// Tenures up to this token belong to a removed model with the same UUID.
+    /// The last fencing token issued before this model was created. Histories and watches show only larger tokens, which hides the tenures of a removed model with the same UUID.
     package var tokensAbove: UInt64
 
     package init(uuid: String, number: UInt64, tokensAbove: UInt64) {
@@ -49,7 +50,7 @@ package struct AccountTable: Sendable, Hashable, Codable {
     package internal(set) var version: UInt64 = 0
     package internal(set) var accounts: [String: StoredAccount] = [:]
     package internal(set) var models: [String: StoredModel] = [:]
-    /// The old tokens that are still valid. The key is the name of the account.
+    /// The previous secret tokens that are still valid after a rotation, by account name.
     package internal(set) var oldTokens: [String: OldToken] = [:]
 
     package init() {}
@@ -59,11 +60,11 @@ package struct AccountTable: Sendable, Hashable, Codable {
         self.version = try fields.decode(UInt64.self, forKey: .version)
         self.accounts = try fields.decode([String: StoredAccount].self, forKey: .accounts)
         self.models = try fields.decode([String: StoredModel].self, forKey: .models)
-        // Release 0.8 has saved the table without this field.
+        // This field is optional, because release 0.8 saved the table without it.
         self.oldTokens = try fields.decodeIfPresent([String: OldToken].self, forKey: .oldTokens) ?? [:]
     }
 
-    /// Sets or removes an account. If its token changes, its old token ends too.
+    /// Sets or removes an account. If that changes the account's secret token, a previous token that was still valid after a rotation becomes invalid too.
     mutating func setAccount(_ name: String, to account: StoredAccount?) {
         let keepsToken = self.accounts[name]?.tokenHash.map { account?.tokenHash?.hasSameBytes(as: $0) == true }
         if keepsToken != true { self.oldTokens[name] = nil }

@@ -1,9 +1,9 @@
 /// A client that gets a lease as soon as the lease is free, unless there is a better candidate.
 struct Candidate: Sendable {
-    /// When the candidacy ends. A lease that the candidate gets ends then too.
+    /// When the candidacy ends. If the candidate gets the lease, this also becomes the end of the lease.
     enum End: Sendable {
         case time(UInt64)
-        /// The candidacy ends when this tenure of a session ends.
+        /// The candidacy ends with the session in `slot`. The fencing token distinguishes that session from a later one in the same slot.
         case session(slot: Int, token: UInt64)
     }
 
@@ -15,7 +15,7 @@ struct Candidate: Sendable {
     let holderHash: Int
     var end: End
     let priority: UInt8
-    /// Whether the candidacy is shortened when the current tenure ends.
+    /// Whether the candidacy is shortened when the lease's current holder loses or releases it; see `LeaseCommand.candidate`.
     var isStandby: Bool
 
     init(holder: Holder, end: End, priority: UInt8, isStandby: Bool) {
@@ -64,7 +64,7 @@ struct CandidateTable: Sendable {
         self.byLease[key]?[index] = candidate
     }
 
-    /// Makes the standbys of a lease ordinary candidates, whose candidacies end at `time` or earlier.
+    /// Turns the standbys for a lease into ordinary candidates, and shortens their candidacies so that they end by `time`.
     mutating func shortenStandbys(of key: LeaseKey, to time: UInt64) {
         guard var all = self.byLease.removeValue(forKey: key) else { return }
         for index in all.indices where all[index].isStandby {

@@ -10,7 +10,7 @@ import HeapModule
 /// The queue stores the slots of leases in `LeaseTable`, not the leases themselves. For this reason, its methods have
 /// the leases of the table as an argument.
 struct ExpiryQueue: Sendable {
-    /// A lease whose interval has begun, with the end that it had when it was added to `due`.
+    /// A lease that is about to expire, because its interval of global time has begun. `end` is the end that the lease had when it was added to `due`.
     private struct Due: Comparable, Sendable {
         var end: UInt64
         var token: UInt64
@@ -34,7 +34,7 @@ struct ExpiryQueue: Sendable {
     private var next: UInt64 = 0
     private var due = Heap<Due>()
 
-    /// Removes all leases, but keeps `next`.
+    /// Removes all leases, but keeps the queue's position in time, `next`.
     mutating func removeAll() {
         let next = self.next
         self = ExpiryQueue()
@@ -121,8 +121,7 @@ struct ExpiryQueue: Sendable {
     }
 }
 
-/// Refers to a lease in a list. When a lease has ended, its slot can be reused for another lease. To detect this, the
-/// ticket contains the lower 32 bits of the lease's fencing token.
+/// Refers to a lease by its slot in `LeaseTable`. When a lease has ended, its slot can be reused for another lease. To detect this, the ticket also contains the lower 32 bits of the lease's fencing token.
 struct LeaseTicket: Sendable {
     var slot: UInt32
     private var token: UInt32

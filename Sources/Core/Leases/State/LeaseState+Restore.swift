@@ -1,12 +1,10 @@
 extension LeaseState {
-    /// Returns the first state of a new cluster that is restored from this one.
+    /// Returns the initial state for a new cluster that is restored from a backup of this state.
     ///
-    /// Leases keep their holders and their remaining time, but get new tokens, because later holders may have used
-    /// larger ones than those in this state. Pins and accounts are kept. Sessions, candidates, old tokens and the
-    /// outcomes of operations are not.
+    /// Leases keep their holders and their remaining time, but get new fencing tokens, because the old cluster may have issued larger tokens after the backup. Pins and accounts are kept. Sessions, candidates, the accounts' previous secret tokens and the outcomes of operations are dropped.
     ///
     /// - Parameters:
-    ///   - tokensAbove: all tokens will be larger than this one, and than all tokens of this state.
+    ///   - tokensAbove: all new fencing tokens will be larger than this one, and than all fencing tokens of this state.
     ///   - keepsAccount: returns whether to keep the account with this name.
     package func restored(tokensAbove: FencingToken, keepsAccount: (String) -> Bool = { _ in true }) -> LeaseState {
         var new = LeaseState(lastToken: max(tokensAbove, self.lastToken))

@@ -46,7 +46,7 @@ struct LeaseRecord: Sendable {
         get { self.word & Self.revoking != 0 }
         set { self.set(Self.revoking, newValue) }
     }
-    /// Whether the lease has a pin that protects it; see `LeaseTable.unconfirmed`.
+    /// Whether a pin keeps the lease from expiring. This is false for the leases in `LeaseTable.unconfirmed`, even if they have pins.
     var isPinned: Bool {
         get { self.word & Self.pinned != 0 }
         set { self.set(Self.pinned, newValue) }
@@ -85,7 +85,7 @@ struct LeaseTable: Sendable {
     /// The number of held leases. `leases` can have more elements, because it also contains free slots.
     private(set) var count = 0
     private(set) var countByNamespace = NamespaceCounts()
-    /// The usage by leases and pins.
+    /// How many leases, pins and bytes each user has in this table.
     private(set) var usage = UsageTable()
     /// The entities that pin each lease, sorted by their UTF-8 bytes. A lease can also be pinned while it is free. The
     /// pins then apply as soon as it has a holder.
@@ -93,10 +93,9 @@ struct LeaseTable: Sendable {
     private(set) var pinnedKeysByModel: [String: Set<LeaseKey>] = [:]
     /// The number of pins of all leases together.
     private(set) var pinCount = 0
-    /// The slots of the leases that were granted to a candidate who has not claimed or extended them since. That
-    /// candidate may be dead, so pins do not protect these leases.
+    /// The slots of unconfirmed leases. A lease is unconfirmed if it was granted to a waiting candidate, and that candidate has not claimed or extended it since. The candidate's process may have died, so pins do not keep such a lease from expiring.
     private(set) var unconfirmed: Set<Int> = []
-    /// The sessions to which leases belong. The key is the slot of the session's own lease.
+    /// The sessions on which other leases depend. A session is itself a lease, and the dictionary's key is the slot of that lease.
     private(set) var sessions: [Int: SessionRecord] = [:]
     /// The sessions that have ended but may still contain leases.
     private(set) var endingSessions = Heap<EndingSession>()
@@ -154,7 +153,7 @@ struct LeaseTable: Sendable {
         self.names.withTexts(at: self.leases[slot].names) { Holder(text: String(decoding: $1, as: UTF8.self)) }
     }
 
-    /// Whether the lease has the name and the instance of `holder`.
+    /// Whether the current holder of the lease in `slot` has the same name and instance as `holder`.
     func isHeld(_ slot: Int, by holder: Holder) -> Bool {
         self.names.withTexts(at: self.leases[slot].names) { _, current in
             holder.text.withBytes { Holder.identity(in: current).hasSameBytes(as: Holder.identity(in: $0)) }
@@ -274,8 +273,7 @@ struct LeaseTable: Sendable {
     /// Whether leases can be added to the session in `slot`.
     func isOpenSession(_ slot: Int) -> Bool { !self.leases[slot].isRevoking && !self.isEndingSession(slot) }
 
-    /// Returns the slot of the session to which a holder's instance belongs. Nil if the session has ended, if an
-    /// operator has revoked it, or if the holder has no instance.
+    /// Returns the slot of a holder's session, which is the lease named after `holder.instance`. Returns nil if the session has ended, if an operator has revoked it, or if the holder has no instance.
     func session(of holder: Holder, model: String) -> Int? {
         guard let instance = holder.instance,
             let slot = self.slot(of: LeaseKey(namespace: LeaseNamespace.session, model: model, name: instance))
@@ -291,8 +289,7 @@ struct LeaseTable: Sendable {
         return session
     }
 
-    /// The version of the session that this lease is or belongs to. 0 if there is none, or if the session has never
-    /// contained a lease.
+    /// Returns the version of the session in `slot`, or of the session to which the lease in `slot` belongs. Returns 0 if there is no such session, or if the session has never contained a lease.
     func sessionVersion(of slot: Int) -> UInt64 {
         let lease = self.leases[slot]
         return self.sessions[lease.isInSession ? Int(lease.end) : slot]?.version ?? 0
@@ -318,7 +315,7 @@ struct LeaseTable: Sendable {
 
     mutating func newestLease(inSession slot: Int) -> Int? { self.sessions[slot]?.newest(inSession: slot, self.leases) }
 
-    /// Removes the first of the `endingSessions`, which must not contain leases any more. Its own lease remains.
+    /// Removes the first of the `endingSessions`, which must not contain leases any more. The lease that represents the session itself stays in the table.
     mutating func removeEndedSession() {
         if let session = self.endingSessions.popMin() { self.sessions[session.slot] = nil }
     }

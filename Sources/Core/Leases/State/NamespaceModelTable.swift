@@ -46,7 +46,7 @@ struct NamespaceModelTable: Sendable {
         self.free.append(number)
     }
 
-    /// Returns the sorted pairs that can have leases with this namespace and model. `nil` matches all.
+    /// Returns the pairs of namespace and model that match the arguments, in sorted order. A `nil` argument matches everything. If both arguments are set, their pair is returned even if no lease uses it.
     func pairs(namespace: String?, model: String?) -> [LeaseKey] {
         if let namespace, let model { return [LeaseKey(namespace: namespace, model: model, name: "")] }
         let numbers = model.map { Array(self.numbersByModel[$0] ?? []) } ?? self.sortedNumbers

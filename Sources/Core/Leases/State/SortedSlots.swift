@@ -8,7 +8,7 @@ struct SortedSlots: Sendable {
 
     private static let leafCapacity = 512
 
-    /// None of these arrays is empty.
+    /// The sorted slots, divided into short arrays. None of these arrays is empty.
     private var leaves: [[UInt32]] = []
     /// The position of the latest insertion or removal. `position` first tries the position after it, because leases
     /// with consecutive names often change together.
@@ -50,7 +50,7 @@ struct SortedSlots: Sendable {
     @inline(__always)
     func position(_ isBefore: (Int) -> Bool) -> Position {
         guard !self.leaves.isEmpty else { return (0, 0) }
-        // `last` may be outdated, so compare the key with both neighbours.
+        // First try the position after the last change. `last` may be outdated, so check that the wanted key lies between the keys before and after that position.
         let (last, next) = (self.last, self.last.index + 1)
         if last.leaf < self.leaves.count, next <= self.leaves[last.leaf].count,
             isBefore(Int(self.leaves[last.leaf][last.index])),

@@ -1,4 +1,4 @@
-/// An amount of replicated state.
+/// How much of the replicated state something occupies, in leases, pins and bytes.
 package struct Usage: Sendable, Hashable, AdditiveArithmetic {
     package static let zero = Usage()
 
@@ -19,7 +19,7 @@ package struct Usage: Sendable, Hashable, AdditiveArithmetic {
         Usage(leases: left.leases - right.leases, pins: left.pins - right.pins, bytes: left.bytes - right.bytes)
     }
 
-    /// The size of a lease, a candidacy or a pin without its texts.
+    /// The bytes that are counted for a lease, a candidacy or a pin, in addition to the lengths of its names.
     static let recordBytes = 64
 
     static func bytes(of key: LeaseKey, _ holderOrEntity: String) -> Int {
@@ -27,11 +27,10 @@ package struct Usage: Sendable, Hashable, AdditiveArithmetic {
     }
 }
 
-/// The usage of each owner in each model; see `Holder.owner(of:)`. Snapshots do not contain it, because the reader
-/// derives it.
+/// How many leases, pins and bytes each user has in each model. `Holder.owner(of:)` determines the user. Snapshots do not contain this table, because it is rebuilt when a snapshot is read.
 struct UsageTable: Sendable {
     private(set) var bytes = 0
-    /// The keys are hashes, which need less memory than names.
+    /// The usage of each user in each model. The dictionary's key is a hash of both names, which needs less memory than the names.
     private var byOwner: [Int: Usage] = [:]
 
     private static func key(_ name: String, _ model: String) -> Int {
@@ -58,8 +57,7 @@ extension LeaseState {
     /// The size of all leases, candidacies and pins.
     package var bytes: Int { self.table.usage.bytes + self.table.candidates.usage.bytes }
 
-    /// Returns what the owner of this name holds in these models. A candidacy that has ended usually counts for one
-    /// more second.
+    /// Returns the leases, pins and bytes that a user has in these models. `name` is any holder name of that user. A candidacy that has ended is usually counted for up to one more second.
     package func usage(of name: String, in models: [String]) -> Usage {
         models.reduce(.zero) { $0 + self.table.usage[name, $1] + self.table.candidates.usage[name, $1] }
     }
@@ -71,8 +69,7 @@ extension LeaseState {
             let new = Usage(leases: 1, bytes: Usage.bytes(of: key, holder.text))
             guard let slot = self.table.slot(of: key), !self.hasEnded(slot) else { return new }
             guard case .candidate = command, !self.table.isHeld(slot, by: holder) else {
-                // The lease is held now, but a revoke can be applied before this claim. The claim then replaces the
-                // text of the current holder.
+                // The lease is held now, but a revoke can free it before this claim is applied. The claimant's name then replaces the current holder's, so the state grows by the difference in length.
                 let current = self.table.names.withTexts(at: self.table.leases[slot].names) { $1.count }
                 return Usage(bytes: max(holder.text.utf8.count - current, 0))
             }
