@@ -147,7 +147,7 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
 }
 
 extension ClientConfiguration: CustomStringConvertible {
-    /// The account, the controllers and the model, but not the secret.
+    /// The account, the controllers and the model. The account's token is omitted, so the text is safe to log.
     public var description: String {
         "\(self.account) at \(self.controllers.joined(separator: ", ")), model \(self.model)"
     }
@@ -157,7 +157,7 @@ extension ClientConfiguration {
     /// The URL path of the API for the leases of `model`. It is the same on every controller.
     package var apiPath: String { self.model.isEmpty ? "/api" : "/model/\(self.model)/api" }
 
-    /// Puts the account's name in front of `Contender.defaultHolder`. Returns all other names unchanged.
+    /// If `holder` is `Contender.defaultHolder`, returns it with the account's name as a prefix. Returns any other holder name unchanged.
     package func resolving(holder: String) -> String {
         holder == Contender.defaultHolder ? "\(self.account.trimmingPrefix("user-"))/\(holder)" : holder
     }
@@ -166,8 +166,7 @@ extension ClientConfiguration {
         try NIOSSLCertificate.fromPEMBytes(Array(self.caCertificate.utf8))
     }
 
-    /// Whether the client trusts only the cluster's own certificate authorities. Certificates that these have issued
-    /// are valid for any address.
+    /// Whether all trusted certificate authorities were created by a Holdfast cluster. If so, the client accepts a controller's certificate whichever address it has connected to.
     package var trustsOnlyCluster: Bool {
         (try? self.authorities().allSatisfy { try $0.toDERBytes().contains("Holdfast cluster ".utf8) }) ?? false
     }
@@ -194,8 +193,7 @@ extension ClientConfiguration {
 package func rewriteText(_ text: [UInt8], at path: String, newMode: Int) throws {
     let file = open(path, O_WRONLY | O_CLOEXEC | (access(path, F_OK) == 0 ? 0 : O_CREAT | O_EXCL), mode_t(newMode))
     defer { close(file) }
-    // Only white space is added or removed before and after the main write, so the file stays valid if the disk is
-    // full.
+    // First grow the file with spaces, then overwrite it, and then cut off the padding. If the disk is full, the first step fails, and the old content is still valid.
     let size = max(Int(lseek(file, 0, SEEK_END)), 0)
     let spaces = [UInt8](repeating: UInt8(ascii: " "), count: abs(text.count - size))
     let padded = text.count < size ? text + spaces : text
@@ -206,8 +204,7 @@ package func rewriteText(_ text: [UInt8], at path: String, newMode: Int) throws 
 }
 
 extension LeaseClient {
-    /// Reads the default configuration file every two seconds until the task is cancelled, and uses its new addresses
-    /// and tokens.
+    /// Reads the default configuration file every two seconds until the task is cancelled, and applies changes, such as new addresses or a new account token.
     package func followConfigurationFile(clock: some Clock<Duration>) async throws {
         while true {
             try await clock.sleep(for: .seconds(2))

@@ -6,7 +6,7 @@ import Logging
 /// Writes the log lines and records the metrics of a client. Thread-safe. `docs/leases/client.md` describes the
 /// metrics.
 final class ClientMonitor: Sendable {
-    /// Discards everything.
+    /// A monitor that writes no log lines and records no metrics.
     static let none = ClientMonitor(logger: nil, metrics: NOOPMetricsHandler.instance)
 
     /// While this many lines are queued for the log handler, further lines are dropped.
@@ -17,7 +17,7 @@ final class ClientMonitor: Sendable {
     private let logQueue = DispatchQueue(label: "holdfast log")
     private let queuedLines = Locked(0)
     private let logInWarnings = Locked(TokenBucket(capacity: 1, interval: .seconds(10)))
-    /// The latest result of `withdrawalFailed`.
+    /// The warning about the latest claim that the client could not withdraw. Nil if there was no such claim.
     let lastFailedWithdrawal = Locked<String?>(nil)
     private let held: Meter
     private let tenures: Counter
@@ -59,7 +59,7 @@ final class ClientMonitor: Sendable {
         self.log(.debug, "attempt failed", metadata: ["lease": "\(lease)", "reason": "\(reason)"])
     }
 
-    /// Logs a warning, and returns it.
+    /// Logs a warning that a claim could not be withdrawn, and returns the text of the warning.
     func withdrawalFailed(for lease: Lease) -> String {
         let warning =
             "could not withdraw the claim of the lease \(lease); if it is granted, the lease stays held until it expires"

@@ -1,17 +1,16 @@
 package import HoldfastAPIMessages
 
-// What the statuses of all controllers together say about the cluster.
+// Derives the health of the cluster from the statuses of all its controllers.
 
 extension [ControllerStatus] {
-    /// Why clients cannot rely on this cluster at the moment, and the remedy. Nil if it grants leases.
+    /// Why clients cannot rely on this cluster at the moment, and how to fix the problem. Nil if the cluster can grant leases.
     package var failure: String? {
         if let conflict = self.clusterConflict { return conflict }
-        // A leader without a majority gives up its role within a second.
+        // A leader that has lost its majority steps down within a second. So if there is a leader, a majority is running.
         guard let leader = self.leader else {
             return "no leader answers: start a majority of the controllers, and check the network"
         }
-        // If the leader sends no reports, its followers cannot detect that it is broken. Then use only the leader's own
-        // status.
+        // Followers detect a broken leader from its health reports. If the leader sends no such reports, the followers' statuses are unreliable, so use only the leader's own status.
         let informed = leader.missingLinks == nil ? [leader] : self
         guard !informed.contains(where: { $0.canServe && $0.role != "standby" }) else { return nil }
         let cause = leader.problem ?? "it is not ready"
@@ -31,7 +30,7 @@ extension [ControllerStatus] {
 
     /// The alarms of the cluster, or nil if no controller has reported them.
     ///
-    /// Alarms come from reports that can be seconds old. So alarms that contradict the newer statuses are omitted.
+    /// Alarms are computed from health reports that can be seconds old. The controllers' statuses are newer, so an alarm is omitted if they contradict it.
     package var alarms: [AlarmSummary]? {
         (self.leader?.alarms ?? self.compactMap(\.alarms).first)?.filter { !self.contradict($0) }
     }

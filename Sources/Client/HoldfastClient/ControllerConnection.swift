@@ -15,12 +15,12 @@ public final class ControllerConnection: Sendable {
     private let rpc: RPCClient
     let globalTime: GlobalTimeEstimate
     let loop: ClientLoop
-    /// The operations of the current turn of the event loop.
+    /// The calls that are queued until the event loop has finished its current work.
     let unsent = Locked<[CombinedCall]>([])
-    /// Passes the responses of the facade `Lease` to the connector.
+    /// Passes each response to a lease call to the `ControllerConnector`, which reads the global time and the leader's address from it.
     private let onResponse: @Sendable (JSONValue, ControllerConnection) -> Void
     let pinger: Pinger
-    /// The waits and watches in progress.
+    /// The calls in progress that wait for an event, such as `Wait` and `Watch`.
     private let polls = Locked<Set<Task<JSONValue, any Error>>>([])
     private let nextCancellation = Locked(ContinuousClock.now)
     private let hasTimedOut = Locked(false)
@@ -140,7 +140,7 @@ public final class ControllerConnection: Sendable {
         params: JSONValue = [:],
         timeout: Duration = .seconds(30)
     ) async throws -> JSONValue {
-        // Releasing the connection would close it.
+        // Keep this object alive until the response arrives, because deallocating it would close the connection.
         defer { withExtendedLifetime(self) {} }
         do {
             let response = try await self.rpc.call(
@@ -164,8 +164,7 @@ public final class ControllerConnection: Sendable {
         return Self.clientError(error, at: "\(self.address): ")
     }
 
-    /// The client waits for a response this much longer than the time limit of the call. So it still receives the
-    /// response if the controller reports a time-out.
+    /// The client waits for a response this much longer than the time limit that it sends to the controller. So if the controller reports a time-out, that response still arrives in time.
     static let responseSlack = Duration.seconds(1)
 
     /// Calls a method of the `Lease` facade.
@@ -182,7 +181,7 @@ public final class ControllerConnection: Sendable {
         )
     }
 
-    /// Does the same as `callLeases` without a task. `RPCClient.begin` explains `mayWait`.
+    /// Does the same as `callLeases`, but calls `completion` instead of suspending, so that no task is needed. If `mayWait` is true, the call can be delayed briefly; see `RPCClient.begin`.
     func beginLeases(
         _ method: String,
         _ params: JSONObject,
@@ -212,8 +211,7 @@ public final class ControllerConnection: Sendable {
         return .object(params)
     }
 
-    /// Asks for the global time, which a new operation needs for its `notAfter`. The response to any `Check` contains
-    /// it.
+    /// Updates the estimate of the cluster's global time, from which a new operation computes its time limit (`notAfter`). Sends an empty `Check`, because every response to `Check` contains the global time.
     func updateGlobalTime(wait: Duration) async throws {
         _ = try await self.callLeases("Check", ["leases": []], wait: wait)
     }
@@ -235,9 +233,7 @@ public final class ControllerConnection: Sendable {
         }
     }
 
-    /// Cancels the waits and watches, but at most once a minute. The controller stores cancelled calls until their time
-    /// limit. If the client changed its controller often, these calls would otherwise use up the connection's limit for
-    /// waits.
+    /// Cancels the `Wait` and `Watch` calls in progress, but at most once a minute. The controller stores a cancelled call until the call times out, and allows only a limited number of such calls per connection. A client that often changes its controller could otherwise reach this number.
     func cancelPolls() {
         let isAllowed = self.nextCancellation.withLock { $0 <= .now }
         guard isAllowed else { return }

@@ -27,8 +27,7 @@ public struct Election: Sendable {
 
     /// Creates an election in which this program takes part as `contender`.
     ///
-    /// If a contender with a priority fails or is killed while it leads, the next one with its name has no priority for
-    /// 15 s. That time doubles with each failure in a row.
+    /// If a contender with a priority fails or is killed while it leads, the next contender with the same holder name competes without its priority for 15 s. That time doubles with each failure in a row.
     public init(_ lease: Lease, client: LeaseClient, as contender: Contender = Contender()) {
         self.lease = lease
         self.client = client
@@ -36,7 +35,7 @@ public struct Election: Sendable {
         self.session = nil
     }
 
-    /// Creates an election that lasts as long as a session.
+    /// Creates an election whose lease is held in `session`. The election ends when the session ends.
     ///
     /// Use this for many elections in one program, because only the session has to be extended. `Contender` explains
     /// the parameters.
@@ -47,12 +46,11 @@ public struct Election: Sendable {
         self.session = session
     }
 
-    /// Waits until this program holds the lease, or one of its slots. The caller must later call `serviceEnded` on the
-    /// returned record.
+    /// Waits until this program holds the lease, or one of its slots (see `Lease.slots`). If a `FailureRecord` is returned, the caller must call its `serviceEnded` after the tenure.
     ///
     /// - Parameters:
-    ///   - timeToFail: see `FailureRecord.serviceStarted`.
-    ///   - logger: reports if the contender must wait without its priority.
+    ///   - timeToFail: the longest time for which the service can keep the lease if it never becomes healthy.
+    ///   - logger: receives a notice if the contender must wait without its priority because of an earlier failure.
     package func beginTenure(
         slots: Int = 1,
         check: HostCheck? = nil,
@@ -97,10 +95,9 @@ public struct Election: Sendable {
 
     /// Runs `lead` whenever this program is the leader.
     ///
-    /// If the leadership is lost, or an operator or a candidate with a higher priority requests it, `lead` is
-    /// cancelled. After `lead` has returned, the program becomes a candidate again. If `lead` ends by itself or the
-    /// task is cancelled, the program gives up the leadership and this method ends. Outages of the cluster do not end
-    /// it. Neither does a rejected token, because `LeaseClient.update` can replace the token.
+    /// If the lease is lost, or an operator or a candidate with a higher priority requests it, `lead` is cancelled. After `lead` has returned, the program becomes a candidate again. If `lead` ends by itself or the task is cancelled, the program gives up the leadership and this method ends.
+    ///
+    /// This method keeps running during an outage of the cluster. It also keeps running if the controllers stop accepting the account's token, because `LeaseClient.update` can supply a new one.
     ///
     /// - Parameter lead: the leader's work.
     /// - Parameter onEvent: called on any thread, and must not block. Events of the kind `leader` come from a separate
@@ -120,7 +117,7 @@ public struct Election: Sendable {
                 let (held, record) = try await self.beginTenure { _ in }
                 onEvent?(.startedLeading(token: held.token))
                 defer { onEvent?(.stoppedLeading(reason: held.status.endReason ?? "")) }
-                // Errors of `lead` are returned as a value, so that `run` throws only if this lease was lost.
+                // Return the errors of `lead` as a value, so that `held.run` throws only if the lease of this election was lost.
                 let result = try? await held.run(obeysRequests: true) { held -> Result<Void, any Error> in
                     do { return .success(try await lead(held)) } catch { return .failure(error) }
                 }

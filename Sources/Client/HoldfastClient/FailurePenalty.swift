@@ -1,7 +1,6 @@
 import HoldfastUtilities
 
-/// The period in which a host competes without its priority, because its service has failed. Candidates with equal
-/// priority get the lease in the order of their arrival, so healthy hosts get it first.
+/// The period in which a host competes for a lease without its priority, because its service has failed. Candidates with equal priority get the lease in the order of their arrival, so the healthy hosts that already wait get the lease first.
 package struct FailurePenalty: Sendable {
     private static let backoff = ExponentialBackoff(first: .seconds(15), longest: .seconds(3_600))
 
@@ -13,7 +12,7 @@ package struct FailurePenalty: Sendable {
         self.end = .now + min(time, limit ?? time)
     }
 
-    /// The time doubles with each failure in a row.
+    /// Returns the length of the penalty after `count` failures in a row. It doubles with each failure.
     static func time(afterFailures count: Int) -> Duration {
         count > 0 ? Self.backoff.delay(afterFailures: count, random: 1) : .zero
     }

@@ -1,16 +1,13 @@
 import HoldfastHolding
 import HoldfastUtilities
 
-/// Counts how often in a row the service of a contender with a priority has failed. Each value is for one tenure.
+/// Counts how often in a row the service of a contender with a priority has failed. The count determines the `FailurePenalty`. Create a new `FailureRecord` for each tenure.
 ///
-/// The count belongs to the holder's name. The default name is used by only one process, so the client stores its count
-/// in memory.
+/// There is one count for each holder name. Only one process uses `Contender.defaultHolder`, so the client stores the count for this name in memory.
 ///
-/// For any other name, the record is a lease in the namespace `failures`. This lease is claimed when the service
-/// starts, and revoked only after a planned stop. So it remains after the process was killed, and later expires. If the
-/// record cannot be written, the only consequence is that the next process keeps its priority.
+/// For any other name, the count is stored in the cluster, as the value of a separate lease in the namespace `failures`. This lease is claimed when the service starts, and revoked only after a planned stop. So if the process is killed, the lease remains until it expires, and the next process reads the count. If the lease cannot be claimed, the only consequence is that the next process keeps its priority.
 package struct FailureRecord: Sendable {
-    /// A count that the client stores in memory, and when it no longer applies.
+    /// A number of failures that the client stores in memory, and the time at which this number expires.
     struct Count {
         let failures: Int
         let expiry: ContinuousClock.Instant
@@ -23,8 +20,7 @@ package struct FailureRecord: Sendable {
 
     /// Earlier failures no longer count after the service has worked for this long.
     private static let healthyAfter = Duration.seconds(120)
-    /// The record is extended for this much longer than its penalty, so that a service with a long restart delay still
-    /// finds it.
+    /// The lease that stores the failure count lasts at least this much longer than the penalty. So a service with a long restart delay still finds the count.
     private static let margin = Duration.seconds(300)
 
     package let penalty: FailurePenalty
@@ -33,14 +29,14 @@ package struct FailureRecord: Sendable {
     private let holder: String
     private let isInCluster: Bool
     private let previous: (failures: Int, token: UInt64?)
-    /// When the service will have worked for long enough.
+    /// The time at which the service will have run for long enough that its earlier failures no longer count.
     private let healthyAt = Locked<ContinuousClock.Instant?>(nil)
     private let events = AsyncStream.makeStream(of: Event.self)
     private let isWritten = FirstResult<Void>()
 
-    /// Reads the record that an earlier holder of `service` with this name has left.
+    /// Reads the failure count that an earlier holder of the lease `service` has left under the same holder name.
     ///
-    /// Returns nil for a contender without a priority, because it already queues behind the others after a failure.
+    /// Returns nil for a contender without a priority. Such a contender needs no penalty, because it queues behind the other candidates anyway.
     package init?(
         of service: Lease,
         for contender: Contender,
@@ -52,7 +48,7 @@ package struct FailureRecord: Sendable {
         self.client = client
         self.holder = client.configuration.resolving(holder: contender.holder)
         self.isInCluster = contender.holder != Contender.defaultHolder
-        // The names together could be longer than the name of a lease may be.
+        // Shorten each part, because the joined name could otherwise exceed the length limit for lease names.
         let parts = [self.holder, service.namespace, service.name].map {
             String(decoding: $0.utf8.suffix(160), as: UTF8.self)
         }
@@ -77,9 +73,9 @@ package struct FailureRecord: Sendable {
         FailurePenalty.time(afterFailures: failures) * 1.5 + Self.margin
     }
 
-    /// Writes the record in the background, and keeps it until `serviceEnded` is called.
+    /// Stores an increased failure count in the background, so that a killed process counts as failed. Keeps extending the lease that stores the count until `serviceEnded` is called.
     ///
-    /// - Parameter timeToFail: how long a service that never works can keep the lease.
+    /// - Parameter timeToFail: the longest time for which the service can keep its lease if it never becomes healthy.
     package func serviceStarted(timeToFail: Duration = .zero) {
         let healthyAt = ContinuousClock.now + Self.healthyAfter + timeToFail
         self.healthyAt.withLock { $0 = healthyAt }

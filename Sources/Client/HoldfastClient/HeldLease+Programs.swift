@@ -1,22 +1,23 @@
 import FoundationEssentials
 package import HoldfastUtilities
 
-// What `lease run` and workers need to run an external program under a lease.
+// Support for running an external program under a lease. `lease run` and process workers use it.
 extension HeldLease {
     package var programEnvironment: [String: String] {
         ["HOLDFAST_LEASE": self.lease.name, "HOLDFAST_HOLDER": self.holder, "HOLDFAST_TOKEN": "\(self.token)"]
     }
 
-    /// - Parameter stopsOnRequest: whether a request for the lease makes the stop signal due at once.
+    /// Returns the times at which an external program that runs under this lease must be asked to stop, and must be killed.
+    ///
+    /// - Parameter stopsOnRequest: whether the program must stop at once when an operator or a candidate with a higher priority requests the lease.
     package func programDeadlines(stopsOnRequest: Bool) -> ProgramDeadlines {
-        // Read the clocks in this order. If the process is stopped in between, the deadlines are then too early, not
-        // too late.
+        // Read the clocks in this order. If this process is suspended between two readings, the deadlines are then too early, which is safe.
         let (status, uptime, now) = (self.status, Uptime.sinceBoot(), ContinuousClock.now)
         let safeUntil = uptime + (status.safeUntil - now)
-        // Finding and killing the processes takes some time.
+        // Kill a little before the lease can expire, because finding and killing the processes takes some time.
         let kill = safeUntil - .milliseconds(100)
         guard status.endReason == nil || status.isInGracePeriod else {
-            // Another holder may already have the lease.
+            // Another holder may already have the lease, so stop the program at once, and kill it soon.
             return ProgramDeadlines(stop: .zero, kill: min(kill, uptime + min(self.grace, .milliseconds(500))))
         }
         let mustStop = status.isInGracePeriod || status.isRevoked && stopsOnRequest
@@ -28,7 +29,7 @@ extension HeldLease {
         "the lease \(self.lease) was lost: \(self.status.endReason ?? self.expiryReason)"
     }
 
-    /// Releases the lease. Returns a warning if the next holder may have to wait for it.
+    /// Releases the lease. Returns a warning if the revoke has failed, so that the next holder must wait until the lease expires.
     package func releaseOrWarning() async -> String? {
         await self.release() || self.safeUntil <= .now ? nil : self.releaseWarning
     }
@@ -50,8 +51,7 @@ extension Contender {
 }
 
 extension LeaseClient {
-    /// Throws an error if the `lease run` or agent that has started this process holds one of the leases for it. This
-    /// process would wait for that lease forever.
+    /// Throws an error if one of the leases is already held on behalf of this process, by the `lease run` or agent that has started it. This process would otherwise wait for that lease forever.
     package func rejectNesting(_ leases: [Lease]) async throws {
         guard let tokens = ProcessInfo.processInfo.environment[outerTokensVariable],
             let statuses = try? await self.check(leases.map { CheckRequest($0) }),

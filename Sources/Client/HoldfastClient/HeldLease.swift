@@ -6,13 +6,12 @@ public final class HeldLease: Sendable {
     /// The properties of a held lease that can change.
     package struct Status: Sendable, Hashable {
         package var safeUntil: ContinuousClock.Instant
-        /// The version that the session had when the cluster last confirmed the lease.
+        /// The version of the lease's session when the cluster last confirmed the lease; see `Grant.sessionVersion`.
         var sessionVersion: Int64
-        /// Why the process must not use the lease any more.
+        /// Why the process must not use the lease any more. Nil while the process may use it.
         package var endReason: String?
         package var isRevoked = false
-        /// Whether the lease has ended only because its grace period has begun. If so, no other holder gets the lease
-        /// before `safeUntil`.
+        /// Whether `endReason` is set only because less than `grace` is left until `safeUntil`. If so, the program must stop, but no other holder gets the lease before `safeUntil`.
         var isInGracePeriod = false
     }
 
@@ -33,7 +32,7 @@ public final class HeldLease: Sendable {
     /// The fencing token. Send it with every request to the resource that the lease protects. The resource should store
     /// the largest token that it has received, and reject requests with a smaller one.
     public let token: UInt64
-    /// If the lease cannot be extended, `untilLost()` returns this long before `safeUntil`.
+    /// The time that the program has to stop its work. If the lease cannot be extended, `untilLost()` returns this long before `safeUntil`.
     public let grace: Duration
     private let state: Locked<State>
     private let context: HoldingContext
@@ -106,7 +105,7 @@ public final class HeldLease: Sendable {
         throw CancellationError()
     }
 
-    /// Why a holder that obeys requests must stop, or nil if it can continue.
+    /// Why the holder should stop: the lease has ended, or an operator or a candidate has requested it. Nil if the holder can continue.
     package var reasonToHandOver: String? { self.status.endReason ?? (self.isRevoked ? self.expiryReason : nil) }
 
     /// Stops extending the lease and revokes it, so that others can claim it.
@@ -129,7 +128,7 @@ public final class HeldLease: Sendable {
     /// Tells all users of the lease to stop. The client still extends the lease until it is released.
     package func stopUsing() { self.end(because: "it was released", isLoss: false) }
 
-    /// Gives up the lease without a revoke, so that no other holder gets it before its current time has passed.
+    /// Gives up the lease without revoking it now, so that no other holder gets the lease before `safeUntil`.
     package func letExpire() {
         self.stopUsing()
         if let stopExtending = self.stopExtending { return stopExtending() }
@@ -138,7 +137,7 @@ public final class HeldLease: Sendable {
         loop.schedule(after: self.safeUntil.timeLeft) { loop.start { await self.release() } }
     }
 
-    /// Why the lease is lost if `safeUntil` passes.
+    /// The reason to report if the lease is lost because `safeUntil` passes.
     package var expiryReason: String {
         self.isRevoked
             ? "an operator or a candidate with a higher priority has requested it" : "it could not be extended in time"
@@ -146,7 +145,7 @@ public final class HeldLease: Sendable {
 
     /// Runs `body`, and cancels it if the lease is lost. Releases the lease after `body` has returned.
     ///
-    /// - Parameter obeysRequests: whether a request for the lease counts as its loss.
+    /// - Parameter obeysRequests: whether to cancel `body` also when an operator or a candidate with a higher priority requests the lease.
     package func run<Value: Sendable>(
         obeysRequests: Bool = false,
         _ body: @escaping @Sendable (HeldLease) async throws -> Value
@@ -156,10 +155,10 @@ public final class HeldLease: Sendable {
         self.endWhenUnsafe()
         let stopReason = { @Sendable in obeysRequests ? self.reasonToHandOver : self.status.endReason }
         let task = Task {
-            // In a busy program, this task can wait for a thread until the lease is lost.
+            // In a busy program, this task may start so late that the lease is already lost. Do not run `body` then.
             self.endIfUnsafe()
             guard self.status.endReason == nil else { throw CancellationError() }
-            // The timer can be late, for example if the process was stopped.
+            // Check the time again after `body`, because the timer that ends the lease can be late, for example if the process was suspended.
             defer { self.endIfUnsafe() }
             return try await body(self)
         }
@@ -200,8 +199,7 @@ public final class HeldLease: Sendable {
 
     func removeObserver(_ number: Int) { _ = self.state.withLock { $0.observers.removeValue(forKey: number) } }
 
-    /// Ends the lease `grace` before `safeUntil`. The timer checks the time again, because an extension may have made
-    /// it later.
+    /// Sets a timer that marks the lease as lost `grace` before `safeUntil`. The timer calls this method again, because an extension may have moved `safeUntil` in the meantime.
     private func endWhenUnsafe() {
         let isUnsafe = self.state.withLock { state in
             state.timer.take().map(ClientLoop.deadlines.cancel)

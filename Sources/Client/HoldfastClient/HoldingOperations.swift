@@ -8,18 +8,18 @@ package enum HoldingRequest: Sendable {
     case revoke(RevokeRequest)
 }
 
-/// A wait for an event of the lease of `claim`.
+/// A request that waits until `event` happens to the lease that `claim` names.
 package struct WaitRequest: Sendable {
     package let event: LeaseHolding.Wait
     package let claim: ClaimRequest
-    /// Whether an ordinary revoke or a request for a hand-over also counts as a change.
+    /// Whether the wait also ends when an operator or a candidate requests the lease, while the holder still has it.
     package let orRevoking: Bool
     package var timeout = Duration.seconds(60)
     /// If this is set, the wait fails when the controller has answered nothing for this long.
     var longestSilence: Duration?
 }
 
-/// Sends each operation once.
+/// Sends operations to the cluster, without retrying them.
 package protocol OperationSender: Sendable {
     /// Sends one operation, and calls `completion` once, on any thread. `completion` receives an error only if the
     /// operation was not applied.
@@ -33,20 +33,19 @@ package protocol OperationSender: Sendable {
 /// The operations that are needed to hold one lease. `ControllerOperations` sends them to a controller. For its own
 /// plugins, a controller performs the operations directly, without a connection.
 package protocol HoldingOperations: Sendable {
-    /// Returns nil if the caller must wait for `makeSender`.
+    /// Returns a sender that can send `request` at once. Returns nil if there is none, and the caller must then call `makeSender`.
     func readySender(for request: HoldingRequest) -> (any OperationSender)?
     func makeSender(for request: HoldingRequest, timeout: Duration) async throws -> any OperationSender
     /// Ensures that a claim is not applied after this call has returned. Throws if the cluster has not confirmed this.
     func resolve(_ claim: ClaimRequest, timeout: Duration) async throws
-    /// Returns false if the event has not happened in time.
+    /// Waits for the event in `request`. Returns false if the event has not happened before the request's time-out.
     func wait(for request: WaitRequest) async throws -> Bool
     /// Stops using the controller that has received the latest operation.
     func useAnotherController() async
 }
 
 extension HoldingOperations {
-    /// Claims a lease and extends it until it is released, without log lines and metrics; see `LeaseClient.hold`.
-    /// All claims are short, so `resolve` is never called.
+    /// Claims a lease and extends it until it is released, without log lines and metrics; see `LeaseClient.hold`. All claims request only a short duration, so a claim that is applied late does little harm, and `resolve` is never called.
     package func hold(
         _ lease: Lease,
         as contender: Contender,
@@ -67,13 +66,13 @@ extension HoldingOperations {
     }
 }
 
-/// What the leases of one client share.
+/// The state that all leases of one client share.
 struct HoldingContext: Sendable {
     /// The context for leases that are held without a `LeaseClient`, as those of a controller's plugins are.
     static let withoutClient = HoldingContext(monitor: .none, loop: ClientLoop())
 
     let monitor: ClientMonitor
-    /// Runs the leases and the connections.
+    /// The thread that extends the leases and serves the connections.
     let loop: ClientLoop
     /// The times of `latency` and of each `LeaseHolding` are counted from this instant.
     let start = ContinuousClock.now

@@ -6,7 +6,7 @@ import NIOCore
 
 /// Carries out the actions of one `LeaseHolding`: sends its requests, sets its timer, and updates the `HeldLease`.
 ///
-/// The actor runs on the client's event loop. It needs tasks only to connect and to wait.
+/// The actor runs on the client's event loop. It starts tasks only to connect, to resolve claims and to wait for events of the lease.
 actor HoldingRunner {
     private let claim: ClaimRequest
     private let terms: HoldingTerms
@@ -23,19 +23,19 @@ actor HoldingRunner {
     private var waitReason: WaitReason?
     /// The error of the latest attempt, if only a new configuration can fix it.
     private var logInError: LeaseClientError?
-    /// Whether the latest claim has found that only a pin keeps the lease for its holder.
+    /// Whether the latest claim has found that the other holder's time has run out, and only a pin keeps the lease from expiring.
     private var isKeptByPin = false
     /// Receives the lease or an error. Nil as soon as `hold` has its result.
     private var acquisition: FirstResult<HeldLease>?
     private var timer: (id: TimerID, deadline: Uptime)?
     private var wait: Task<Void, Never>?
-    /// The attempts that wait for a connection, or that resolve a claim.
+    /// The tasks of the attempts that wait for a connection, or that find out the outcome of an earlier claim. The key is the number of the attempt.
     private var attempts: [Int: Task<Void, Never>] = [:]
-    /// The claims without a candidacy whose outcome is unknown, by the number of their attempt.
+    /// The direct claims (claims that do not join the lease's candidates) whose outcome is unknown. The key is the number of the attempt.
     private var directClaims: [Int: ClaimRequest] = [:]
-    /// The value of `LeaseHolding.Action.end`. Nil before the end.
+    /// Nil while the runner is active. After `LeaseHolding.Action.end`, whether the cluster has confirmed that this client no longer holds the lease.
     private var isFree: Bool?
-    /// The calls of `release` that wait for the end.
+    /// The calls of `release` that wait for the revoke, each with the time at which it stops waiting.
     private var releases: [(result: FirstResult<Bool>, limit: Uptime)] = []
 
     /// - Parameter onResult: receives the result of each operation until `hold` has the lease or gives up.
@@ -62,7 +62,7 @@ actor HoldingRunner {
         self.holding = LeaseHolding(
             terms: terms,
             waiting: waiting,
-            // The id is random, and reading it needs no system call.
+            // Use the operation's id as the seed, because it is already random, and reading it needs no system call.
             seed: UInt64(truncatingIfNeeded: claim.operation.hashValue),
             now: .now - context.start
         )
@@ -158,8 +158,7 @@ actor HoldingRunner {
         case .send(let attempt): self.send(attempt)
         case .wait(let event):
             var request = WaitRequest(event: event, claim: self.claim, orRevoking: self.held?.isRevoked == false)
-            // Use a short time limit. Most candidates soon become standbys and cancel this wait, but the controller
-            // stores the wait until its time limit.
+            // Use a short time limit. Most candidates soon replace this wait with another one (see `LeaseHolding`), but the controller stores a cancelled wait until it times out.
             if event == .granted { request.timeout = .seconds(10) }
             if event != .granted, self.held == nil { request.longestSilence = self.terms.longestSilence }
             self.wait?.cancel()
@@ -182,7 +181,7 @@ actor HoldingRunner {
         case .reportRevoking:
             guard let held = self.held, !held.isRevoked else { return }
             held.markRevoked()
-            // The revoke has ended the previous wait. Wait again, because a forced revoke can follow.
+            // The operator's or candidate's request for the lease has ended the previous wait. Wait again, because a forced revoke can still follow.
             self.perform(.wait(.changed(since: max(held.token, UInt64(held.status.sessionVersion)))))
         case .lose(let reason): self.held?.end(because: reason)
         case .giveUp:
@@ -233,7 +232,7 @@ actor HoldingRunner {
         case .revoke: self.revoke(token: nil, for: attempt)
         case .withdraw(let token): self.revoke(token: token, for: attempt)
         case .resolve(let number):
-            // The claim must not be sent if it still waits for a connection.
+            // Cancel the claim if it still waits for a connection, so that it is not sent after it has been resolved.
             self.attempts[number]?.cancel()
             self.startTask(for: attempt) { runner in
                 if let claim = runner.directClaims[number] {
@@ -245,8 +244,7 @@ actor HoldingRunner {
     }
 
     private func revoke(token: UInt64?, for attempt: LeaseHolding.Attempt) {
-        // A claim that still waits for a connection would be sent together with the revoke, and could be applied after
-        // it.
+        // Cancel the attempts that still wait for a connection. Otherwise, a claim could be sent together with the revoke, and be applied after the revoke.
         for earlier in self.attempts.values { earlier.cancel() }
         let request = RevokeRequest(
             self.claim.lease,
@@ -298,8 +296,7 @@ actor HoldingRunner {
         self.logInError = nil
         do { answer = try result.get() } catch {
             let failure = error as? LeaseClientError
-            // If the program already uses the lease, repeat the attempt after any error. For example, the program can
-            // replace a wrong token.
+            // A permanent error fails the call that still waits for the lease. Once the lease is held, keep retrying, because the cause may be fixed in time, for example with a new account token.
             if failure?.mayEndLater != true { self.acquisition.take()?.complete(.failure(error)) }
             if failure?.needsNewConfiguration == true { self.logInError = failure }
             if failure?.code == .closed {
@@ -339,8 +336,7 @@ extension HoldingRunner: Hashable {
 }
 
 extension LeaseResult {
-    /// Whether the operation cannot be applied later. The cluster forgets a result only after the operation's time
-    /// limit.
+    /// Whether it is certain that the cluster will not apply the operation in the future. This includes the reason `forgotten`, because the cluster deletes a result only after the operation's time limit has passed.
     var isFinal: Bool { self.outcome != .unknown || self.reason == "forgotten" }
 
     var answer: LeaseHolding.Answer {

@@ -23,7 +23,7 @@ public struct Lease: Hashable, Sendable, CustomStringConvertible, ExpressibleByS
     /// Creates the identifier of a lease in the default namespace.
     public init(stringLiteral name: String) { self.init(name) }
 
-    /// The name.
+    /// The name of the lease, without its namespace and model.
     public var description: String { self.name }
 
     /// Returns the lease as JSON, with additional members. Members that are `nil` are omitted.
@@ -60,8 +60,7 @@ public struct LeaseResult: Sendable, Hashable {
     public var lease: Lease
     /// Whether the operation was applied.
     public var outcome: LeaseOutcome
-    /// The holder of the lease, or an empty text if this holder has lost the lease in the meantime. With the outcome
-    /// `held`, this is another holder.
+    /// The holder of the lease. With the outcome `held`, this is the other holder that has the lease. The text is empty if the operation was applied, but its holder has lost the lease since then.
     public var holder: String?
     /// The instance of `holder`, if it has one. See `ClaimRequest.instance`.
     public var instance: String?
@@ -73,9 +72,9 @@ public struct LeaseResult: Sendable, Hashable {
     /// How long to wait after the creation of `operation` before extending the lease, as recommended by the cluster.
     /// During an overload, the cluster can grant a lease for longer than requested, and this time is then longer too.
     public var renewAfter: Duration?
-    /// The version of the holder's session, if the lease is a session or belongs to one. See `LeaseSession`.
+    /// The version of the holder's session, if the lease is a session or belongs to one. It increases whenever the session loses a lease that the holder has not revoked. See `LeaseSession`.
     var sessionVersion: Int64 = 0
-    /// Whether a pin keeps the lease for another holder.
+    /// Whether another holder has the lease and the lease is pinned, so that it does not expire.
     var isPinned = false
     /// The holder can rely on the lease until this time, even if it loses its connection to the cluster. Only set if a
     /// claim or an extension was granted.
@@ -146,8 +145,7 @@ public struct LeaseResult: Sendable, Hashable {
         guard self.outcome == .applied, self.token != nil, let created = self.operation.created,
             let remaining = self.expiresIn, remaining > .zero
         else { return }
-        // Rely at most on the requested time, unless the cluster has granted more, for example during an overload. In
-        // that case, `renewAfter` is more than half of the requested time.
+        // Rely on the lease for at most the requested duration, unless the cluster has deliberately granted more, for example during an overload. Such a grant is recognized by a `renewAfter` of more than half the requested duration.
         let isLonger = self.renewAfter.map { $0 > requested / 2 } ?? false
         self.safeUntil = created + safeTime(ofGranted: isLonger ? remaining : min(requested, remaining))
     }
@@ -157,11 +155,11 @@ public struct LeaseResult: Sendable, Hashable {
 public struct LeaseStatus: Sendable, Hashable {
     /// A client that waits for the lease.
     public struct Candidate: Sendable, Hashable {
-        /// The name under which it would hold the lease.
+        /// The name under which the candidate would hold the lease.
         public var holder: String
-        /// Its instance, if it has one. See `ClaimRequest.instance`.
+        /// The candidate's instance, if it has one. See `ClaimRequest.instance`.
         public var instance: String?
-        /// Its priority, from 0 to 100.
+        /// The candidate's priority, from 0 to 100.
         public var priority: Int
     }
 
@@ -173,7 +171,7 @@ public struct LeaseStatus: Sendable, Hashable {
     public var instance: String?
     /// The text that the holder has published, if any. See `ClaimRequest.value`.
     public var value: String?
-    /// A watch that begins at this position misses no later change of the lease. See `WatchQuery.after`.
+    /// The position of this status in the sequence of lease changes. Pass it as `WatchQuery.after` to receive all later changes of the lease.
     public var cursor: String?
     /// The fencing token of the current holder.
     public var token: UInt64?
@@ -181,15 +179,13 @@ public struct LeaseStatus: Sendable, Hashable {
     public var expiresIn: Duration?
     /// Whether the lease is pinned. A pinned lease does not expire.
     public var isPinned = false
-    /// How many clients wait for the lease as candidates; see `ClaimRequest.priority`. Always 0 in lists.
+    /// How many clients wait for the lease as candidates; see `ClaimRequest.priority`. Always 0 in the results of `LeaseClient.list`.
     public var candidates = 0
-    /// The first ten candidates, in the order in which they would get the lease. Empty in lists, and in checks of more
-    /// than 64 leases.
+    /// The first ten candidates, in the order in which they would get the lease. Empty in the results of `LeaseClient.list`, and if one call of `check` has more than 64 leases.
     public var firstCandidates: [Candidate] = []
-    /// The version of the session to which the lease belongs. 0 if there is none.
+    /// The version of the session to which the lease belongs; see `LeaseResult.sessionVersion`. 0 if the lease is not in a session.
     var sessionVersion: Int64 = 0
-    /// Whether the lease has the expected holder and token. If the request named neither a holder nor a token, this is
-    /// true for every held lease.
+    /// Whether the lease has the holder and the fencing token that the `CheckRequest` expects. If the request names neither, this is true for every held lease.
     public var matches = false
 
     /// Creates the status of a free lease.

@@ -39,7 +39,7 @@ public struct ControllerStatus: Sendable, Hashable {
     package var isBehindBalancer = false
     /// Whether the controller can grant claims.
     var canServe = false
-    /// Whether the controller has applied the leader's log, and its own workers run.
+    /// Whether the controller has caught up with the leader's Raft log, and its own workers are running.
     var isCaughtUp = false
     /// False for some time after the controller has crashed or stalled.
     var isStable = true
@@ -53,8 +53,7 @@ public struct ControllerStatus: Sendable, Hashable {
     /// Creates the status of a controller that has not answered yet.
     public init(address: String) { self.address = address }
 
-    /// The status of all members. The leader is taken from this controller's own status, which is newer than the
-    /// members' reports.
+    /// The statuses of all members, built from the reports that this controller has received. Which member is the leader is taken from this controller's own status, because that is newer than the reports.
     fileprivate var wholeCluster: [ControllerStatus] {
         self.reports.map { report in
             var status = report.id == self.id ? self : report
@@ -114,9 +113,7 @@ public struct ControllerStatus: Sendable, Hashable {
 extension LeaseClient {
     /// Requests the status of all controllers at the same time, and returns it in the order of the configuration.
     ///
-    /// After a change of the cluster's members, the result contains the current members in the order of their ids
-    /// instead. For a controller that the configuration does not list, the result contains its latest report to the
-    /// other controllers. This report can be up to three seconds old.
+    /// If the cluster's members have ever changed, the result instead contains the current members, in the order of their ids. For a controller that the configuration does not list, the result contains the status that it last reported to the other controllers. That status can be up to three seconds old.
     public func controllerStatuses() async -> [ControllerStatus] {
         var statuses = await [ControllerStatus].ofAllRunningMembers {
             await self.memberStatuses()
@@ -136,7 +133,7 @@ extension LeaseClient {
 
     private func memberStatuses() async -> [ControllerStatus] {
         var statuses = await self.statuses(of: self.configuration.controllers)
-        // The members of one cluster must not hide the controllers of another one.
+        // If the addresses lead to different clusters, return all statuses unchanged. The code below uses the member list of one cluster, which would hide the conflict.
         guard statuses.clusterConflict == nil else { return statuses }
         if let first = statuses.first(where: { $0.isBehindBalancer && !$0.reports.isEmpty }) {
             return first.wholeCluster
@@ -198,8 +195,7 @@ extension LeaseClient {
     /// controller through the balancer.
     private func connect(toMember address: String) async throws -> ControllerConnection {
         let configured = self.configuration.controllers
-        // Keep these connections open during the search. A balancer that chooses by the number of connections then also
-        // tries another controller.
+        // Keep the connections to the wrong controllers open during the search. A balancer that prefers the controller with the fewest connections then chooses a different one next.
         var others: [ControllerConnection] = []
         while others.count < 20, !configured.contains(address),
             self.connector.hasSharedAddress.withLock({ $0 }) == true,

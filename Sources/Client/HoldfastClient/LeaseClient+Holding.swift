@@ -11,7 +11,7 @@ public struct Contender: Sendable, Hashable {
     public static let defaultHolder =
         "\(ProcessInfo.processInfo.hostName)-\(ProcessInfo.processInfo.processIdentifier)-\(newInstance().suffix(4))"
 
-    /// The name under which the lease is held. Contenders with the same name still exclude each other.
+    /// The name under which the lease is held. Even two contenders with the same name never hold the lease at the same time.
     public var holder: String
     /// How long the lease lasts after each extension, from 2 s to 24 h. If the program is killed, the next holder waits
     /// at most this long.
@@ -44,7 +44,7 @@ public struct Contender: Sendable, Hashable {
         self.value = value
     }
 
-    /// See `HoldingTerms.longestRelease`.
+    /// How long the client keeps trying to revoke the lease; see `HoldingTerms.longestRelease`.
     package var longestRelease: Duration { self.terms.longestRelease }
 
     var terms: HoldingTerms {
@@ -53,8 +53,7 @@ public struct Contender: Sendable, Hashable {
         return terms
     }
 
-    /// Returns a claim with a new instance, so that two programs with the same name never hold the lease at the same
-    /// time.
+    /// Returns a claim with a new random `ClaimRequest.instance`, so that two programs with the same holder name never hold the lease at the same time.
     func claim(of lease: Lease) throws(LeaseClientError) -> ClaimRequest {
         if let grace = self.grace, grace < .zero || grace > self.duration / 4 {
             throw LeaseClientError(.notValid, "the grace period must be at most a quarter of the lease's duration")
@@ -78,7 +77,7 @@ func newInstance() -> String { String(UInt64.random(in: .min ... .max), radix: 3
 public enum WaitReason: Sendable, Hashable, CustomStringConvertible {
     /// Another holder has the lease, with this fencing token.
     case held(by: String, token: UInt64)
-    /// The time of this holder has passed, but a pin keeps the lease from expiring.
+    /// The lease of the named holder would have expired, but a pin keeps it from expiring.
     case pinned(to: String)
     /// The cluster cannot be reached, or cannot grant leases at present. The text describes the problem.
     case unavailable(String)
@@ -95,7 +94,7 @@ public enum WaitReason: Sendable, Hashable, CustomStringConvertible {
 
     package var hasHolder: Bool { if case .unavailable = self { false } else { true } }
 
-    /// The error for a contender that has waited for too long.
+    /// Returns the error to throw when a contender stops waiting for `lease` for this reason.
     func error(for lease: Lease) -> LeaseClientError {
         switch self {
         case .held, .pinned: LeaseClientError(.leaseHeld, "the lease \(lease) is \(self)")
@@ -110,10 +109,7 @@ extension LeaseClient {
 
     /// Claims a lease, and extends it until you call `HeldLease.release()` or close the client.
     ///
-    /// While another holder has the lease, the contender is a candidate for it. Two calls never hold the lease at the
-    /// same time, even with the same contender. If the call throws an error, the client withdraws its claim. If the
-    /// withdrawal fails, the error and the log report this. A claim that was not answered then blocks the lease for at
-    /// most 30 s.
+    /// While another holder has the lease, the contender waits in the lease's queue of candidates. Two calls never hold the lease at the same time, even with the same contender. If the call throws an error, the client withdraws its claim. If the withdrawal fails, the error and the log report this. The cluster may then still grant the claim, which blocks the lease for at most 30 s.
     ///
     /// - Parameters:
     ///   - lease: the lease to hold.
@@ -162,8 +158,7 @@ extension LeaseClient {
         ).hold()
     }
 
-    /// Reads what a contender needs to know before its claim. Like `hold`, it keeps trying through an outage until
-    /// `deadline`.
+    /// Returns the status of each lease, for a contender that is about to claim. Like `hold`, this method keeps trying during an outage, until `deadline`.
     func check(_ leases: [Lease], until deadline: ContinuousClock.Instant?, onWait: (WaitReason) -> Void) async throws
         -> [LeaseStatus]
     {

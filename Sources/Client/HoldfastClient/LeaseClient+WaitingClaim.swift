@@ -4,7 +4,7 @@ import HoldfastUtilities
 extension LeaseClient {
     /// Waits for a lease or one of its slots, and leaves it held for the duration of the request, without extending it.
     ///
-    /// Other processes can use the same holder and instance, so this call never ends a tenure.
+    /// This call never revokes the lease, because other processes may hold it under the same holder name and instance.
     ///
     /// - Returns: the grant, or the last result if the lease was still held or the claim was still refused after
     ///   `waiting`.
@@ -34,7 +34,7 @@ extension LeaseClient {
                 preconditionFailure("a lease is held without a grant")
             }
             (grant.holder, grant.instance) = (held.holder, request.instance)
-            // The caller cannot know when the request was sent, so report only the time that is still safe.
+            // The granted time counts from when the request was sent, and the caller does not know that time. So report how long the lease is still safe from now.
             grant.expiresIn = held.safeUntil.timeLeft
             return grant
         } catch let error as LeaseClientError where [.leaseHeld, .timedOut].contains(error.code) {
@@ -64,8 +64,7 @@ extension LeaseClient {
         let slots = try request.lease.slots(count)
         let statuses = try await self.check(slots, until: deadline, onWait: onWait)
         if let own = statuses.slot(heldBy: request.holder, instance: request.instance) { return own }
-        // Several slots can become free at once. Hold them only briefly, so that those which are not needed expire
-        // soon.
+        // Several slots can be granted at once. Claim them for only a short duration, so that the unneeded slots expire soon.
         let duration = HoldingTerms(duration: request.duration).claimDuration
         let first = try await self.holdAny(of: slots, waiting: deadline.timeLeft, onWait: onWait) {
             try await hold($0, duration, $1, $2)
@@ -75,17 +74,17 @@ extension LeaseClient {
     }
 }
 
-/// The results from which a waiting claim chooses the one that it reports.
+/// The results that `claim(_:slots:waiting:onWait:)` has received while waiting. It returns one of them.
 private struct ClaimResults {
     private(set) var last: (result: LeaseResult, time: ContinuousClock.Instant)?
-    /// The latest grant of each tenure, by its token.
+    /// The latest successful result of each tenure. The key is the fencing token.
     private(set) var grants: [UInt64: LeaseResult] = [:]
 
     mutating func add(_ result: LeaseResult) {
         self.last = (result, .now)
         guard result.outcome == .applied, let token = result.token else { return }
         var grant = result
-        // Only a claim has the reason `value-unchanged`, but an extension can follow it.
+        // Keep the reason of an earlier result. Only the result of a claim can have the reason `value-unchanged`, and a later extension must not hide it.
         grant.reason = result.reason ?? self.grants[token]?.reason
         self.grants[token] = grant
     }

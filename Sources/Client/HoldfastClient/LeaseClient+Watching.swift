@@ -40,7 +40,7 @@ public struct LeaseChanges: Sendable, Hashable {
     public var hasGap: Bool
 }
 
-/// Whether a watch can still learn of changes.
+/// Reports that a watch has lost or regained its contact with the cluster.
 public enum ClusterContact: Sendable, Hashable {
     /// No controller can answer, so the last known holder may be wrong. The text describes the problem.
     case lost(String)
@@ -50,7 +50,7 @@ public enum ClusterContact: Sendable, Hashable {
 
 /// Selects the changes that `LeaseClient.changes` and `LeaseClient.watch` return.
 public struct WatchQuery: Sendable, Hashable {
-    /// A position before all changes. The first response to it reports a gap.
+    /// A cursor that is before all changes. The first response for this cursor has `LeaseChanges.hasGap` set.
     package static let beginning = "0.0"
 
     /// The namespace, or `nil` for all.
@@ -134,8 +134,7 @@ extension LeaseClient {
         self.watchCount.withLock { $0 += 1 }
         defer { self.watchCount.withLock { $0 -= 1 } }
         while true {
-            // With many watches, each call can wait longer. One of the calls still ends soon, and reveals a failed
-            // controller.
+            // The more watches this client has, the longer each call may wait. The waits have random lengths, so one of the calls still ends soon, and detects it if the controller has failed.
             let longest = Double(min(1 + self.watchCount.withLock { $0 } / 10, 11))
             // Without a cursor, wait for changes for only 1 ms. The response contains a cursor, from which the next
             // call continues. So no changes between two calls are lost.
@@ -179,7 +178,7 @@ extension LeaseClient {
         }
     }
 
-    /// Repeats `call` like `untilAvailable(_:)`, and reports outages.
+    /// Repeats `call` until it succeeds, or fails with an error that is not temporary. Calls `onContact` when an outage of the cluster begins and ends.
     package func untilAvailable<Value>(onContact: (ClusterContact) throws -> Void, _ call: () async throws -> Value)
         async throws -> Value
     {
@@ -194,7 +193,7 @@ extension LeaseClient {
                     _ = try await self.untilAvailable { try await self.check("any") }
                     try onContact(.regained)
                 } catch is LeaseClientError {
-                    // The cluster has answered. The next attempt shows whether the error also applies to `call`.
+                    // The check has failed permanently, so this is not an outage. If the same error affects `call`, its next attempt throws the error.
                 }
                 throw error
             }

@@ -30,19 +30,18 @@ public final class LeaseClient: Sendable {
     let retries = RetryBudget()
     /// The number of calls of `watch` in progress.
     let watchCount = Locked(0)
-    /// Leases for which the latest call of `hold` had to wait.
+    /// The leases for which the latest call of `hold` found another holder. The next call then joins the lease's candidates at once.
     let contended = Locked<Set<Lease>>([])
-    /// The leases of `FailureRecord`s that may still exist although their service has not failed, for example after an
-    /// outage.
+    /// The leases that store a failure count (see `FailureRecord`) and should have been revoked, because their service stopped without a failure. The revoke can fail, for example during an outage, so the client ignores these counts.
     let outdatedRecords = Locked<Set<Lease>>([])
-    /// The failures of contenders with the default name; see `FailureRecord`.
+    /// The failure counts of the contenders that use `Contender.defaultHolder`; see `FailureRecord`.
     let failureCounts = Locked<[Lease: FailureRecord.Count]>([:])
 
     /// Creates a client without connecting.
     ///
     /// - Parameters:
     ///   - configuration: the controllers and the account.
-    ///   - logger: receives lost leases as warnings, and changes of the controller as information. `nil` logs nothing.
+    ///   - logger: receives a warning when a lease is lost, and an `info` message when the client switches to another controller. With `nil`, nothing is logged.
     ///   - metrics: receives the metrics whose names begin with `holdfast_client_`.
     /// - Throws: `LeaseClientError` with the code `configuration`.
     public init(
@@ -79,7 +78,7 @@ public final class LeaseClient: Sendable {
         await self.monitor.flush(on: self.loop)
     }
 
-    /// Waits until the name of a controller has an IP address, or until all look-ups have failed.
+    /// Waits until DNS has returned an IP address for at least one controller, or until all look-ups have failed.
     package func waitForNames() async {
         await HostResolver.shared.waitForAny(of: self.configuration.controllers, on: self.loop.eventLoop)
     }
@@ -113,8 +112,7 @@ public final class LeaseClient: Sendable {
         }
     }
 
-    /// Calls `attempt` with a connection to a controller, and repeats this after temporary errors. A repetition uses
-    /// another controller, unless this one is only busy.
+    /// Calls `attempt` with a connection to a controller, and retries after temporary errors. A retry uses another controller, unless the current controller is only busy.
     ///
     /// `attempt` also receives its time limit. If there are several controllers, the first attempt gets only a third of
     /// the time, so that the call can succeed although one controller does not answer. No attempt begins within the

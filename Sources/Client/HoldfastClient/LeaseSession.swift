@@ -73,8 +73,7 @@ public final class LeaseSession: Sendable {
     ) async throws -> HeldLease {
         var request = self.request(for: lease)
         request.value = value
-        // Only a candidacy has a priority. A client that does not wait for the lease must not request a hand-over,
-        // because the holder would lose the lease for nothing.
+        // Sending a priority makes the session a candidate, so omit it if the caller neither waits nor has a priority. A caller that does not wait must not request a hand-over, because the holder would lose the lease for nothing.
         if waiting != .zero || priority != 0 {
             (request.priority, request.requestsHandover) = (priority, requestsHandover && waiting != .zero)
         }
@@ -84,8 +83,7 @@ public final class LeaseSession: Sendable {
         return try await self.results(of: [claimant], ignoring: [])[0]
     }
 
-    /// Waits until each claim has ended, and returns the granted leases. After a cancellation or an error, gives up all
-    /// of them.
+    /// Waits until each claim has ended, and returns the granted leases. After a cancellation, or an error whose code is not in `ignored`, withdraws all claims and revokes the granted leases.
     private func results(of claimants: [SessionRunner.Claimant], ignoring ignored: [LeaseClientError.Code]) async throws
         -> [HeldLease]
     {
@@ -97,8 +95,7 @@ public final class LeaseSession: Sendable {
                 do { granted.append(try await claimant.result.value()) } catch {
                     if let code = (error as? LeaseClientError)?.code, ignored.contains(code) {
                         timeouts += code == .timedOut ? 1 : 0
-                        // If the cluster has answered no claim, an empty result would look as if others held all
-                        // leases.
+                        // Ignore time-outs unless all claims have timed out. In that case, throw, because an empty result would look as if other clients held all the leases.
                         if timeouts < claimants.count { continue }
                     }
                     guard failure == nil else { continue }
@@ -117,9 +114,7 @@ public final class LeaseSession: Sendable {
 
     /// Claims several leases in this session at once.
     ///
-    /// Returns the leases that the session holds now. The other ones have another holder, or the cluster could not
-    /// grant them before `timeout` had passed. Check `HeldLease.isSafe` while you use a lease. It becomes false if the
-    /// lease or the session is lost.
+    /// Returns those of `leases` that the session now holds. The others have another holder, or the cluster could not grant them within `timeout`. Check `HeldLease.isSafe` while you use a lease. That property becomes false if the lease or the session is lost.
     ///
     /// - Throws: `LeaseClientError`, or `CancellationError`. The leases that this call has claimed are then revoked.
     ///   The code is `timedOut` if the cluster has decided none of the claims.
@@ -129,7 +124,7 @@ public final class LeaseSession: Sendable {
         let held = self.runner.held.withLock { $0 }
         let known = leases.compactMap { held[$0] }
         let claimants = leases.filter { held[$0] == nil }.map { SessionRunner.Claimant(request: self.request(for: $0)) }
-        // Pass on the claims in parts, so that the client's thread can extend leases in between.
+        // Pass the claims to the runner in groups, so that the client's thread can extend leases between two groups.
         let size = SessionRunner.Holding.mostInFlight
         for start in stride(from: 0, to: claimants.count, by: size) {
             await self.runner.claim(
@@ -161,8 +156,7 @@ public final class LeaseSession: Sendable {
 
     // MARK: Extending
 
-    /// Runs `body`, and passes each change of the session on to the leases in it. Ends these leases when `body`
-    /// returns.
+    /// Runs `body`. Meanwhile, whenever the session is extended or lost, updates the leases in the session. Ends these leases when `body` returns.
     fileprivate func run<Value>(_ body: (LeaseSession) async throws -> Value) async throws -> Value {
         let observer = self.own.observe { self.runner.enqueue { $0.sessionChanged() } }
         let result: Result<Value, any Error>
@@ -182,7 +176,7 @@ extension LeaseClient {
     /// - Parameters:
     ///   - holder: the name under which the leases are held.
     ///   - duration: how long the leases are held if this client stops without ending the session. From 2 s to 24 h.
-    ///   - model: the model that all leases of the session name, if it is not the one in the configuration.
+    ///   - model: the model of the session and of all its leases, or `nil` for the model in the client's configuration. Each lease in the session must name this same model.
     ///   - body: claims and uses the leases.
     /// - Throws: the error of `body`, `LeaseClientError` or `CancellationError`. The code is `leaseLost` if the session
     ///   was lost.
@@ -193,7 +187,7 @@ extension LeaseClient {
         _ body: @escaping @Sendable (LeaseSession) async throws -> Value
     ) async throws -> Value {
         var terms = HoldingTerms(duration: duration)
-        // No other client wants this lease, so it does not have to be free soon after a cancelled claim.
+        // Claim the session's lease for its full duration at once. Short claims only serve to free a lease soon after a cancelled claim, and no other client ever wants this lease.
         (terms.claimDuration, terms.claimsDirectly) = (duration, false)
         let instance = newInstance()
         let claim = ClaimRequest(

@@ -30,9 +30,7 @@ public struct OperationID: Sendable, CustomStringConvertible {
 
     /// Creates a new id.
     ///
-    /// The first 30 digits are random. Ids that the process creates within a millisecond can share these digits. Keep
-    /// ids private, because another account that knows an id could block the operations with these digits before they
-    /// are applied.
+    /// The first 30 digits are random, but ids that the process creates within one millisecond can share them. Keep ids private. Another account that knows an id could guess the related ids, and block their operations before they are applied.
     public init() {
         let now = ContinuousClock.now
         let (high, low) = Self.generator.withLock { $0.next(now: now) }
@@ -72,11 +70,10 @@ public struct OperationID: Sendable, CustomStringConvertible {
 
     var isLimitChosen: Bool { self.limit.withLock { if case .notChosen = $0 { false } else { true } } }
 
-    /// The limit that was sent, in milliseconds of global time. `nil` if no limit was sent.
+    /// The operation's time limit as it was sent to a controller, in milliseconds of global time. `nil` if no time limit was sent.
     var sentLimit: Int64? { self.limit.withLock { if case .chosen(let limit) = $0 { limit } else { nil } } }
 
-    /// Lets the next attempt choose a new limit if the current one has passed, and no attempt can have been applied.
-    /// This can happen if the limit was computed from the time of an outdated controller, which is too early.
+    /// Lets the next attempt choose a new time limit, if the current limit has passed and no attempt can have been applied. A limit can be too early if it was computed from the global time of a controller that lags behind the leader.
     func discardPassedLimit(now: GlobalTimeEstimate) {
         guard let limit = self.sentLimit, limit < now.estimate() ?? 0, !self.mayBeInLog.withLock({ $0 }) else { return }
         self.limit.withLock { $0 = .notChosen }
@@ -108,10 +105,9 @@ extension OperationID: Hashable {
     public func hash(into hasher: inout Hasher) { hasher.combine(self.text) }
 }
 
-/// Generates runs of up to 256 consecutive ids, whose results need about half as much memory as those of random ids.
+/// Generates ids in sequences of up to 256 consecutive numbers. The cluster stores the results of consecutive ids in about half as much memory as those of random ids.
 ///
-/// Each run starts at a random id and lasts for at most a millisecond. So an id reveals only the ids that were created
-/// with it.
+/// Each sequence starts at a random id and is used for at most a millisecond. So from one id, an attacker can guess only the ids of the same sequence.
 struct OperationIDGenerator {
     private var last: (high: UInt64, low: UInt64) = (0, 0)
     private var endOfRun: ContinuousClock.Instant?

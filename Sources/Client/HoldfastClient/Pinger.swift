@@ -3,14 +3,12 @@ import HoldfastUtilities
 
 /// Pings a controller, and closes the connection if the controller is silent for too long. Thread-safe.
 ///
-/// The client sends at least one ping a minute, because controllers disconnect clients that send no pings, unless the
-/// account belongs to a user. Standbys need more frequent pings. They rarely send anything else, and would otherwise
-/// not notice a frozen controller.
+/// The client sends at least one ping a minute, because controllers disconnect clients that send no pings, unless the account belongs to a user. A client that waits for another holder's lease pings more often. It rarely sends anything else, and would otherwise not notice a frozen controller.
 final class Pinger: Sendable {
     private struct State {
-        /// The longest silence that each wait accepts, with the number of such waits.
+        /// The values that were passed to `addLimit` and not yet removed, each with the number of callers that use it.
         var limits: [Duration: Int] = [:]
-        /// The limit for which the next ping is planned.
+        /// The longest acceptable silence from which the time of the next ping was computed.
         var plannedLimit = Pinger.defaultLimit
         var roundTrip: Duration
         var lastResponse = ContinuousClock.now
@@ -26,7 +24,7 @@ final class Pinger: Sendable {
     private let onSilence: @Sendable () -> Void
     private let state: Locked<State>
 
-    /// Begins to send pings, until `stop` is called. `roundTrip` is the time that a call has taken.
+    /// Begins to send pings, until `stop` is called. `roundTrip` is the first estimate of how long the controller takes to answer a call.
     init(_ rpc: RPCClient, on loop: ClientLoop, roundTrip: Duration, onSilence: @escaping @Sendable () -> Void) {
         self.rpc = rpc
         self.loop = loop
@@ -43,7 +41,7 @@ final class Pinger: Sendable {
 
     func hasResponse(since time: ContinuousClock.Instant) -> Bool { self.state.withLock { $0.lastResponse > time } }
 
-    /// Ensures that a silence of this length is noticed, until `removeLimit` is called with the same value.
+    /// Sends pings often enough to detect a controller that has been silent for `limit`. This lasts until `removeLimit` is called with the same value.
     func addLimit(_ limit: Duration) {
         let previous = self.state.withLock { state -> Task<Void, Never>? in
             state.limits[limit, default: 0] += 1
@@ -63,13 +61,13 @@ final class Pinger: Sendable {
             guard let isAlive = try? await self.pingWhenDue() else { return }
             guard !isAlive else { continue }
             self.onSilence()
-            // Delay the closing. Holders share the connection, and can still use late answers to their extensions.
+            // Wait before closing the connection. Holders of leases use it too, and late answers to their extensions are still useful.
             guard (try? await self.loop.sleep(for: Self.closingDelay)) != nil else { return }
             return await self.rpc.close()
         }
     }
 
-    /// Returns whether the controller has answered. Throws if the task is cancelled.
+    /// Waits until the next ping is due, and sends it. Returns whether the controller has answered the ping or any other call in time. Throws if the task is cancelled.
     private func pingWhenDue() async throws -> Bool {
         let (limit, roundTrip) = self.state.withLock { state in
             state.plannedLimit = min(state.limits.keys.min() ?? Self.defaultLimit, Self.defaultLimit)
@@ -79,7 +77,7 @@ final class Pinger: Sendable {
         try await self.loop.sleep(for: limit - timeout)
         let start = ContinuousClock.now
         do {
-            // A slow link must not look like a frozen controller.
+            // Allow at least two round trips, so that a slow link is not mistaken for a frozen controller.
             _ = try await self.rpc.call(
                 facade: "Pinger",
                 version: 1,
@@ -89,7 +87,7 @@ final class Pinger: Sendable {
         } catch is RPCCallError {
             return self.hasResponse(since: start)
         } catch is RPCFailure {
-            // A refusal is an answer too.
+            // An error response also shows that the controller works.
         }
         self.state.withLock { $0.roundTrip = .now - start }
         return true

@@ -17,13 +17,13 @@ actor SearchRunner {
     private let connect: Connect
     private var search: ControllerSearch
     private var connections: [ControllerSearch.Dial: ControllerConnection] = [:]
-    /// The dials in progress, with the IP addresses that each one uses.
+    /// The connection attempts in progress, with the IP addresses that each one uses.
     private var dials: [ControllerSearch.Dial: (task: Task<Void, Never>, ipAddresses: EventLoopFuture<[String]>)] = [:]
     /// The latest error of each address in the current search.
     private var errors: [String: LeaseClientError] = [:]
     private var callers: [FirstResult<ControllerConnection>] = []
     private var timer: TimerID?
-    /// How many dials have succeeded.
+    /// How many connections have been opened so far.
     private var openedCount = 0
     private var isClosed = false
     private nonisolated let current = Locked<ControllerConnection?>(nil)
@@ -127,7 +127,7 @@ actor SearchRunner {
         do {
             let ipAddresses = try await ipAddresses.get()
             let connection = try await self.loop.handshake(with: dial.address) { [earlier = self.openedCount] in
-                // Another dial may have succeeded while this one waited for its turn.
+                // Skip this handshake if another connection was opened while this attempt waited in the `HandshakeQueue`.
                 if await self.openedCount > earlier, self.usableConnection != nil { throw CancellationError() }
                 try Task.checkCancellation()
                 return try await self.connect(dial.address, ipAddresses)

@@ -4,7 +4,7 @@ import NIOCore
 
 /// Carries out the actions of one `SessionHolding`: sends its requests, sets its timer, and updates each `HeldLease`.
 ///
-/// The actor runs on the client's event loop. The requests of one turn are sent together.
+/// The actor runs on the client's event loop. Requests that become due at the same time are sent together.
 actor SessionRunner {
     typealias Holding = SessionHolding<Lease>
 
@@ -25,7 +25,7 @@ actor SessionRunner {
     private let executor: any SerialExecutor
     private var holding: Holding
     private var claimants: [Lease: Claimant] = [:]
-    /// The leases that are not freed yet, with the callers that wait for that.
+    /// The leases that the session is giving up, each with the callers that wait until the cluster has confirmed the revoke.
     private var releases: [Lease: [FirstResult<Bool>]] = [:]
     /// The latest operation of each lease, while its outcome is unknown.
     private var unresolved: [Lease: OperationID] = [:]
@@ -55,7 +55,7 @@ actor SessionRunner {
 
     // MARK: Calls of the program
 
-    /// Begins the claims. A claimant gets the error `inUse` if the session already uses its lease.
+    /// Begins a claim for each claimant. If the session already holds or claims a claimant's lease, that claimant gets an error with the code `inUse`.
     func claim(
         _ claimants: some Sequence<Claimant>,
         waiting: Duration?,
@@ -83,7 +83,7 @@ actor SessionRunner {
         }
     }
 
-    /// Gives up those of the claims that have no result yet.
+    /// Cancels the claims of these claimants, except those that already have a result.
     func cancel(_ claimants: [Claimant]) {
         for claimant in claimants where self.claimants[claimant.request.lease]?.result === claimant.result {
             self.endClaim(of: claimant.request.lease, with: .failure(CancellationError()))
@@ -134,7 +134,7 @@ actor SessionRunner {
         if status.isRevoked { for held in self.held.withLock({ $0 }).values { held.markRevoked() } }
     }
 
-    /// Ends all leases and claims. The cluster frees them together with the session.
+    /// Marks all leases of the session as ended, and fails all claims. No revokes are sent, because the cluster frees the leases when the session ends.
     func end(because reason: String, isLoss: Bool, keepsSafeTime: Bool = false) {
         guard self.endReason == nil else { return }
         self.endReason = reason
@@ -242,7 +242,7 @@ actor SessionRunner {
         self.start(checks) { try await $0.confirm($1) }
     }
 
-    /// Runs `body` in a new task. If it throws, all the attempts fail.
+    /// Runs `body` in a new task. If `body` throws, all attempts in `batch` fail with its error.
     private func start<Request: Sendable>(
         _ batch: [(Holding.Attempt, Request)],
         _ body: @escaping @Sendable (SessionRunner, [(Holding.Attempt, Request)]) async throws -> Void
@@ -307,7 +307,7 @@ actor SessionRunner {
         }
     }
 
-    /// Handles an error that shows that the attempt was not applied.
+    /// Handles an error after which it is certain that the cluster has not applied the attempt.
     private func fail(_ attempt: Holding.Attempt, with error: any Error) {
         let failure = error as? LeaseClientError
         if attempt.request == .claim, failure?.mayEndLater != true, self.releases[attempt.key] == nil {

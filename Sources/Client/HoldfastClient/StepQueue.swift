@@ -3,11 +3,9 @@ import HoldfastUtilities
 import NIOCore
 import NIOPosix
 
-/// Limits how many leases take a step before the event loop reads its sockets again. Holders go before waiters.
+/// Limits how many *steps* run before the event loop reads its sockets again. A step is a piece of work for one lease, such as a retry. Steps for held leases run before steps for leases that the client still waits for.
 ///
-/// SwiftNIO reads only when no task or timer is due. After a short outage, the retries of thousands of leases would
-/// keep SwiftNIO from reading the answers, which would cause further retries without end. For a `LeaseHolding`, a delay
-/// in this queue has the same effect as a late timer.
+/// SwiftNIO reads only when no task or timer is due. After a short outage, the retries of thousands of leases would keep SwiftNIO from reading the answers, which would cause further retries without end. Delaying a step is safe, because `LeaseHolding` treats the delay like a timer that fires late.
 final class StepQueue: NIOEventLoopMetricsDelegate {
     private struct State {
         var holders = Deque<@Sendable () -> Void>()
@@ -28,7 +26,7 @@ final class StepQueue: NIOEventLoopMetricsDelegate {
         if !isScheduled { loop.execute { self.runSteps(on: loop) } }
     }
 
-    /// SwiftNIO calls this when it has run all tasks, just before it reads.
+    /// Allows the next group of steps. SwiftNIO calls this when it has run all tasks, just before it reads from its sockets.
     func processedTick(info: NIOEventLoopTickInfo) { self.state.withLock { $0.remainingSteps = Self.stepsPerTick } }
 
     private func runSteps(on loop: any EventLoop) {

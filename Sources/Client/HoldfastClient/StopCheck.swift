@@ -4,11 +4,10 @@ package import HoldfastUtilities
 package enum StopCheck: Equatable {
     case safe
     case notYet(String)
-    /// Waiting does not help.
+    /// The controller cannot be stopped safely, and waiting will not change that. The text gives the reason.
     case impossible(String)
 
-    /// A controller can stop if there is a leader, and a majority of the voters remains that has caught up, is stable
-    /// and is fully connected.
+    /// Checks whether the controller `id` can stop. It can if there is a leader, and enough other voters remain to form a majority. These voters must have caught up, be stable, and all have links to each other.
     package init(stopping id: UInt64, in statuses: [ControllerStatus]) {
         let answered = statuses.filter { !$0.memberIDs.isEmpty }
         guard let newest = answered.leader ?? answered.max(by: { $0.appliedIndex ?? 0 < $1.appliedIndex ?? 0 }) else {
@@ -65,7 +64,7 @@ extension ControllerStatus {
         self.isReachable && ["leader", "follower"].contains(self.role) && self.isCaughtUp
     }
 
-    /// Why the cluster may be unable to rely on this controller.
+    /// Why this controller may not count towards the majority that must remain when another controller stops. Nil if there is no problem.
     fileprivate var obstacle: String? {
         if let problem = self.problem { return problem }
         if !self.isReady {
@@ -83,11 +82,11 @@ extension ControllerStatus {
     }
 }
 
-/// Follows the results of repeated `StopCheck`s, and decides when they have been safe for long enough.
+/// Records the results of repeated `StopCheck`s, and decides when the result has been `safe` for long enough to stop the controller.
 package struct SafePeriod {
     /// A controller needs this long to notice that a link drops all packets.
     private static let detectionTime = Duration.seconds(6)
-    /// What controllers report about others can be this old.
+    /// The maximum age of a status that one controller reports about another.
     private static let reportDelay = Duration.milliseconds(4_500)
 
     /// When the current series of `safe` results began. Nil if the latest result was not `safe`.

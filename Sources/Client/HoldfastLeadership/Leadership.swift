@@ -10,13 +10,9 @@ extension Manifold {
     /// Manifold("scheduler", needs: .leadership) { lease in Scheduler(token: lease.token) }
     /// ```
     ///
-    /// If the lease is lost or requested, or the engine shuts down, the engine first stops the workers that need the
-    /// resource. Then the lease is released. After a loss, the engine cancels the workers that still run when half of
-    /// `Contender.grace` has passed. When the whole grace period has passed, only the fencing token protects the data
-    /// that they change. External programs of these workers receive the token, and end in time even if this process is
-    /// frozen.
+    /// If the lease is lost, an operator or a candidate with a higher priority requests it, or the engine shuts down, the engine first stops the workers that need the resource. Then the lease is released. After a loss, the engine cancels the workers that still run when half of `Contender.grace` has passed. When the whole grace period has passed, only the fencing token protects the data that these workers change. External programs of these workers receive the fencing token, and are stopped before the lease expires, even if this process is frozen.
     ///
-    /// While another program leads, the manifold is a healthy standby, and `Engine.why` names the leader.
+    /// While another program leads, the manifold waits and counts as healthy, and `Engine.why` names the leader.
     public static func leadership<each I: Input>(
         _ resource: Resource<HeldLease>,
         needs input: repeat each I,
@@ -39,13 +35,13 @@ extension Manifold {
     }
 }
 
-/// Waits for the lease, and is ready for one tenure.
+/// Waits for the election's lease, and reports that it is ready when it holds the lease. The worker ends when this tenure ends.
 private struct LeadershipWorker: StandbyWorker {
     let beginsAsStandby = true
     let election: Election
     let permit = Locked<LeasePermit?>(nil)
 
-    /// The engine reads this only when the worker is ready.
+    /// The held lease. The engine reads this property only when the worker is ready, so the lease is always set.
     var lease: HeldLease {
         guard let held = self.permit.withLock({ $0?.held }) else { preconditionFailure("the worker is not ready") }
         return held

@@ -3,7 +3,7 @@ import HoldfastClient
 import HoldfastUtilities
 import Logging
 
-/// One tenure of a lease, as the engine and the guards of programs use it.
+/// Adapts a `HeldLease` to the `Permit` protocol, through which the engine stops workers and external programs before the lease expires.
 struct LeasePermit: Permit {
     let held: HeldLease
     let record: FailureRecord?

@@ -14,14 +14,11 @@ extension Program {
     /// }
     /// ```
     ///
-    /// The program starts when the lease is granted, with `HOLDFAST_LEASE`, `HOLDFAST_HOLDER` and `HOLDFAST_TOKEN` in
-    /// its environment. While another holder has the lease, the manifold is a healthy standby. The program ends before
-    /// the lease does, even if the agent is frozen. So do its probe and the programs of all manifolds that need this
-    /// manifold. The lease is released when all these programs have ended. If the lease is lost earlier, the manifold
-    /// waits for it again, and `run` throws a `ProgramError`.
+    /// The program starts when the lease is granted, with `HOLDFAST_LEASE`, `HOLDFAST_HOLDER` and `HOLDFAST_TOKEN` in its environment. While another holder has the lease, the manifold waits and counts as healthy. The program is stopped before the lease expires, even if the agent is frozen. The same applies to its probe, and to the programs of all manifolds that need this manifold. The lease is released when all these programs have ended. If the lease is lost earlier, the manifold waits for the lease again, and `run` throws a `ProgramError`.
     ///
-    /// After a failure, the program waits without its priority for 15 s. That time doubles with each failure in a row.
-    /// With `slots`, this many copies can run at once, and `HOLDFAST_SLOT` numbers them from 1.
+    /// After the program has failed, it competes for the lease without its priority for 15 s. That time doubles with each failure in a row.
+    ///
+    /// Up to `slots` copies of the program can run at once. `HOLDFAST_SLOT` contains the number of each copy, counted from 1.
     public func holding(_ election: Election, slots: Int = 1) -> Program {
         self.holding(election.lease, slots: slots) {
             if slots == 1 { try await election.client.rejectNesting([election.lease]) }
@@ -29,7 +26,9 @@ extension Program {
         }
     }
 
-    /// - Parameter beginTenure: does the same as `Election.beginTenure`.
+    /// Like `holding(_:slots:)`, but gets the lease from a closure instead of an `Election`.
+    ///
+    /// - Parameter beginTenure: waits until the lease is held, as `Election.beginTenure` does.
     package func holding(
         _ lease: Lease,
         slots: Int = 1,
@@ -60,11 +59,9 @@ extension Program {
 }
 
 extension Graph {
-    /// Lets the program plugins of an agent use the key `lease`, with the file that
-    /// `ClientConfiguration.loadFromEnvironment()` reads.
+    /// Connects an agent to the cluster, so that its program plugins can declare `lease:`. The client uses the file that `ClientConfiguration.loadFromEnvironment()` reads.
     ///
-    /// The graph is empty if there is no such file for this user. The agent installs it only while a program has a
-    /// lease. Changes of the file apply within two seconds.
+    /// The graph is empty if this user has no such file. The agent installs the graph only while a program declares a lease. Changes of the file apply within two seconds.
     public static var programLeases: Graph {
         guard let path = ClientConfiguration.defaultPath, access(path, R_OK) == 0 || getenv("HOLDFAST_CONFIG") != nil
         else { return Graph() }

@@ -1,14 +1,14 @@
 import DequeModule
 package import HoldfastUtilities
 
-/// What a contender needs from its client's `ClaimQueue`.
+/// Whether a contender for a lease is waiting for permission to send a claim, has a claim in progress, or neither. `ClaimQueue` grants this permission.
 package enum ClaimDemand: Sendable, Hashable {
-    /// The priority of a waiting contender. Contenders whose rank is declared earlier get their turn first.
+    /// The priority of a contender that waits for permission to send a claim. Earlier cases are served first.
     package enum Rank: Int, Sendable, CaseIterable {
         /// The lease was granted or freed while the contender waited. A grant expires unless the contender confirms it
         /// soon.
         case awaitedLease
-        /// The contender loses its place among the candidates unless it repeats its candidacy.
+        /// The contender is already in the lease's queue of candidates, and loses its place there unless it repeats its claim soon.
         case candidate
         case newcomer
     }
@@ -19,15 +19,14 @@ package enum ClaimDemand: Sendable, Hashable {
     case inProgress
 }
 
-/// Limits how many contenders of one client have a claim in progress. The other contenders wait for their turn in this
-/// queue, where they cause no load.
+/// Limits how many contenders of one client have a claim in progress. The permission to send a claim is called a *turn*. Contenders without a turn wait in this queue, where they cause no load.
 ///
-/// Otherwise, a burst of claims would fill the sockets and event loops in front of the client's extensions, and late
-/// claims would be repeated. This type has no side effects. After each event of a `LeaseHolding`, the caller passes its
-/// `claimDemand` to `update`.
+/// Without this limit, a burst of claims would fill the sockets and event loops, and delay the client's extensions. Claims with late answers would also be repeated, which adds more load.
+///
+/// This type has no side effects. After each event of a `LeaseHolding`, the caller passes its `claimDemand` to `update`.
 package struct ClaimQueue<Contender: Hashable & Sendable>: Sendable {
     private var window: AdaptiveWindow
-    /// The contenders that have a turn. The value is true until the contender has sent its claim.
+    /// The contenders that may have a claim in progress. The value is true if the contender has not sent its claim yet.
     private var turns: [Contender: Bool] = [:]
     private var waiting: [Contender: (ticket: Int, rank: ClaimDemand.Rank)] = [:]
     private var owners: [Int: Contender] = [:]
@@ -37,16 +36,15 @@ package struct ClaimQueue<Contender: Hashable & Sendable>: Sendable {
     private var tickets = ClaimDemand.Rank.allCases.map { _ in Deque<Int>() }
     private var lastTicket = 0
 
-    /// - Parameter limits: the range in which the number of turns adapts to the cluster; see `AdaptiveWindow`.
+    /// - Parameter limits: the range for the number of simultaneous claims. Within this range, the number adapts to how fast the cluster answers; see `AdaptiveWindow`.
     package init(limits: ClosedRange<Int> = 64...1_024) { self.window = AdaptiveWindow(limits) }
 
-    /// Whether the contender may send a claim with its next event.
+    /// Whether the contender may send a claim when it handles its next event.
     package func mayClaim(_ contender: Contender) -> Bool {
         self.turns[contender] == true || self.waiting.isEmpty && self.turns.count < self.window.limit
     }
 
-    /// Records what a contender needs now. Returns the contenders whose turn begins. The caller must pass a timer event
-    /// to each of them.
+    /// Records the current demand of a contender. Returns the waiting contenders that may now send their claims. The caller must pass `Event.timer` to the `LeaseHolding` of each one.
     package mutating func update(_ contender: Contender, _ demand: ClaimDemand, now: Uptime) -> [Contender] {
         if let place = self.waiting[contender], demand != .waiting(place.rank) {
             self.waiting[contender] = nil
@@ -63,7 +61,7 @@ package struct ClaimQueue<Contender: Hashable & Sendable>: Sendable {
         return self.beginTurns()
     }
 
-    /// Adapts the number of turns to the answer to an attempt. Ignores attempts other than claims.
+    /// Adjusts the allowed number of simultaneous claims, depending on whether a claim has failed and how long its answer took. Ignores attempts other than claims.
     package mutating func record(_ answer: LeaseHolding.Answer, to attempt: LeaseHolding.Attempt, now: Uptime) {
         switch (attempt.request, answer) {
         case (.claim, .failed), (.standby, .failed): self.window.recordOverload()

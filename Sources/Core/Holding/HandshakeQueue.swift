@@ -2,8 +2,7 @@ import DequeModule
 
 /// Limits how many handshakes the clients of one thread have in progress at one address. This type has no side effects.
 ///
-/// Hundreds of simultaneous handshakes would delay the thread's extensions. On a busy host, they would all time out and
-/// begin again.
+/// Without this limit, hundreds of simultaneous handshakes would delay the lease extensions on the same thread. On a busy host, the handshakes would all time out and begin again.
 package struct HandshakeQueue<Waiter: Sendable>: Sendable {
     package enum Outcome: Sendable {
         /// The controller has answered, even if it has rejected the log-in.
@@ -23,7 +22,7 @@ package struct HandshakeQueue<Waiter: Sendable>: Sendable {
 
     package init() {}
 
-    /// Adds a handshake. If it cannot begin now, a later call of `end` returns its waiter.
+    /// Adds a handshake, and returns its number and whether it may begin now. If it may not, a later call of `end` returns `waiter` when the handshake may begin or has failed.
     package mutating func add(_ waiter: Waiter) -> (number: Int, mayBegin: Bool) {
         self.lastNumber += 1
         self.waiting.append((self.lastNumber, waiter))
@@ -32,15 +31,13 @@ package struct HandshakeQueue<Waiter: Sendable>: Sendable {
 
     /// Ends a handshake, and returns the waiters that may begin now.
     ///
-    /// If the address seems dead, all waiters fail, because each would otherwise wait for the time-outs of those before
-    /// it.
+    /// If many handshakes in a row could not reach the address, all waiters are returned as `failed`. Each of them would otherwise wait for the time-outs of the handshakes before it.
     package mutating func end(_ number: Int, _ outcome: Outcome) -> (next: [Waiter], failed: [Waiter]) {
         guard self.turns.remove(number) != nil else { return ([], []) }
         switch outcome {
         case .answered:
             self.failuresInARow = 0
-            // Stop counting much older handshakes, because they use no processor time while they hang. For example, a
-            // load balancer may have passed them to a frozen controller.
+            // Handshakes that began much earlier than this one probably hang, for example because a load balancer has passed them to a frozen controller. They use no processor time, so stop counting them towards the limit.
             self.turns = self.turns.filter { $0 > number - Self.limit }
         case .unreachable:
             self.failuresInARow += 1

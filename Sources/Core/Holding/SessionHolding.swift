@@ -7,19 +7,17 @@ package import HoldfastUtilities
 /// This type has no side effects. The client library and the simulator carry out the actions and the attempts that it
 /// returns.
 ///
-/// All tenures in a session have the same instance, so a late claim or revoke could affect a later tenure. Therefore
-/// each lease has at most one operation in flight, and an operation with an unknown outcome is resolved before the next
-/// one is sent.
+/// All claims and revokes of a session use the same holder name and instance. So the cluster cannot tell a delayed operation from a new one, and a delayed operation could affect a later tenure of the same lease. Therefore each lease has at most one operation in flight, and an operation with an unknown outcome is resolved before the next one is sent.
 package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
     package typealias Answer = LeaseHolding.Answer
 
     package enum Request: Sendable, Hashable {
         case claim
-        /// Ends the tenure with this token. Without a token, it ends any tenure or candidacy of the session.
+        /// Releases the lease if it has the fencing token `token`. With nil, releases the lease whatever its token is, or removes the session from the lease's candidates.
         case revoke(token: UInt64?)
         /// Ensures that the lease's latest claim or revoke is not applied later. Success has the answer `notHeld`.
         case resolve
-        /// Asks whether this tenure still belongs to the session. The answer is `granted`, `revoking` or `notHeld`.
+        /// Asks whether the session still holds the lease with this fencing token. The answer is `granted`, `revoking` or `notHeld`.
         case confirm(token: UInt64)
     }
 
@@ -33,7 +31,7 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         let session: Extension
     }
 
-    /// What the cluster has answered to a claim or an extension of the session itself.
+    /// The result of a claim or an extension of the session itself: until when the session is safe, and its version. The version increases whenever the session loses a lease that the holder has not revoked.
     package struct Extension: Sendable {
         let safeUntil: Uptime
         let version: UInt64
@@ -53,8 +51,8 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         let answerDeadline: Uptime?
 
         /// - Parameters:
-        ///   - waiting: has the same meaning as for `LeaseHolding`.
-        ///   - timeout: replaces the time for which the client tries to reach the cluster.
+        ///   - waiting: how long to wait for the lease. Nil means no limit.
+        ///   - timeout: how long the client tries to reach the cluster. By default, this follows from `waiting`.
         package init(isCandidacy: Bool, waiting: Duration?, timeout: Duration? = nil, now: Uptime) {
             self.isCandidacy = isCandidacy
             self.deadline = waiting.map { now + $0 }
@@ -65,7 +63,7 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
     package enum Event: Sendable {
         /// Pass this event whenever `deadline` has passed.
         case timer
-        /// The program wants a lease that it neither holds nor wants yet.
+        /// The program requests a lease. The session must not already hold or be claiming this lease for the program.
         case claim(Key, Claim)
         /// The program no longer uses or wants the lease.
         case release(Key)
@@ -99,7 +97,7 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
 
     private enum Activity: Equatable {
         case idle
-        /// The number distinguishes the current position in a queue from outdated ones.
+        /// The lease waits in a queue to send a request. Elements of that queue with another `number` are outdated, and are skipped.
         case queued(number: Int)
         case inFlight(number: Int)
         case waiting(number: Int, since: Uptime)
@@ -114,7 +112,7 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         var needsResolve = false
         /// The number of claims that have made the session the holder or a candidate, or may still do so.
         var effectiveClaims = 0
-        /// Whether the latest claim that was sent is a candidacy.
+        /// Whether the latest claim that was sent makes the session a candidate if another holder has the lease.
         var hasSentCandidacy = false
     }
 
@@ -227,7 +225,7 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         }
     }
 
-    /// Replaces the activity of a lease that has no operation in flight. Forgets the lease if nothing is left to do.
+    /// Queues the next request that a lease needs, and cancels any pause. Removes the lease's entry if nothing is left to do. The lease must have no operation in flight.
     private mutating func queueNextRequest(_ key: Key) {
         guard var entry = self.entries[key] else { return }
         if case .pausing(let timer) = entry.activity { self.timers.cancel(timer) }
@@ -277,7 +275,7 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         guard let entry = self.entries[key], let use = entry.use else { return }
         self.setUse(of: key, to: nil)
         if case .held(let token, _) = use {
-            // Only a confirmation can be in flight, and its answer no longer matters.
+            // For a held lease, only a `confirm` request can be in flight. Its answer no longer matters, so the revoke need not wait for it.
             self.entries[key]?.revoke = .revoke(token: token)
         } else {
             self.entries[key]?.revoke = entry.revoke ?? .revoke(token: nil)
@@ -286,8 +284,7 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         self.queueNextRequest(key)
     }
 
-    /// Makes the leases safe for as long as the session. If its version has changed, the cluster must first confirm
-    /// each lease.
+    /// Extends the `safeUntil` of each lease to that of the session. If the session's version has increased, the session has lost some lease. In that case, the cluster must first confirm that the session still holds each one.
     private mutating func extendLeases(with session: Extension) {
         self.session = session
         var unconfirmed: [(key: Key, token: UInt64)] = []
@@ -299,7 +296,7 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
                 unconfirmed.append((key, token))
             }
         }
-        // A fixed order lets the simulator repeat a run.
+        // Sort the leases, because the order of a dictionary is random, and simulations must be reproducible.
         for lease in unconfirmed.sorted(by: { $0.token < $1.token }) { self.queueNextRequest(lease.key) }
     }
 
@@ -319,10 +316,9 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         case (.resolve, _): self.entries[key]?.needsResolve = false
         case (.revoke, _): self.entries[key]?.effectiveClaims = 0
         case (.confirm(let token), .granted):
-            // The session has the lease now, so it also had the lease at the extension before the attempt.
+            // The session still holds the lease, so it also held the lease when the session was last extended before this attempt. So that extension applies to the lease.
             self.hold(key, token: token, attempt.session)
-        // Confirm the lease again only after the next extension of the session. That check is needed, because a forced
-        // revoke can follow.
+        // An operator or a candidate has requested the lease. Do not ask again now, but only after the next extension of the session. That check is still needed, because a forced revoke can follow.
         case (.confirm, .revoking): return self.actions.append(.reportRevoking(key))
         case (.confirm, _):
             self.entries[key] = nil
@@ -368,7 +364,7 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         self.queues[index].inFlight -= 1
         self.timeout = min(max((now - attempt.sent) * 2, .seconds(2)), .seconds(10))
         guard case .failed(_, let retryAfter, _) = answer else { return self.queues[index].backoff.reset() }
-        // Attempts that were in flight together cause only one pause.
+        // Pause the queue once for attempts that were in flight together: ignore the failure of an attempt that was sent before the latest pause ended.
         guard attempt.sent >= self.queues[index].pausedUntil else { return }
         let pause = self.queues[index].backoff.next(random: Double(self.random.next() % 1_000) / 1_000)
         self.queues[index].pausedUntil = now + max(pause, retryAfter ?? .zero)

@@ -1,18 +1,16 @@
 package import HoldfastLeases
 
-/// A call, together with the local replica's assessment of each operation. A call without operations is a linearizable
-/// read.
+/// A client's call, together with an `Assessment` of how urgent and how costly each operation is. The assessments come from this controller's copy of the lease state, its *replica*. A call without operations is a linearizable read.
 package struct AssessedCall: Sendable {
     let call: LeaseCall
-    /// One element for each operation, or one for the read.
+    /// One assessment for each operation. If the call is a read, there is a single assessment.
     let assessments: [Assessment]
-    /// For each claim of a lease that another client holds, that client's grant. The key is the position of the claim
-    /// in the call.
+    /// The claims that this controller can deny without asking the leader, because another client holds the lease. The key is the position of the claim in the call, and the value describes the other client's lease.
     private(set) var held: [Int: Grant] = [:]
     /// The index of a log entry that the replica had already applied when it assessed the call.
     private(set) var appliedIndex: UInt64 = 0
 
-    /// Assesses a call while there is no replica.
+    /// Assesses each operation by its kind alone. Use this while the controller has no copy of the lease state.
     package init(_ call: LeaseCall) {
         self.call = call
         self.assessments = call.operations.isEmpty ? [Assessment(nil)] : call.operations.map { Assessment($0) }
@@ -25,7 +23,7 @@ package struct AssessedCall: Sendable {
         self.assessments = call.operations.isEmpty ? [Assessment(nil)] : call.operations.map { state.assess($0) }
         self.appliedIndex = appliedIndex
         guard isCaughtUp else { return }
-        // A client that has chosen `notAfter` may have sent the claim before, so only the leader can deny it.
+        // Skip claims whose time limit (`notAfter`) was chosen by the client. Such a claim may be a retry whose earlier attempt is still in the log, so only the leader can deny it.
         for (position, operation) in call.operations.enumerated() where operation.notAfter == .zero {
             guard case .claim(let key, let holder, _) = operation.command,
                 let lease = state.lease(key), lease.remainingMilliseconds > 0, !lease.isRevoking,

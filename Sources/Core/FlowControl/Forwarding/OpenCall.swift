@@ -36,9 +36,9 @@ struct OpenCall: Sendable {
     var request: LeaseCall
     let added: Uptime
     let timeout: Duration
-    /// One element for each operation, or one for a read.
+    /// The state of each operation. If the call is a read, there is a single entry.
     var entries: [Entry]
-    /// The final outcome of each operation that has one. For each other operation, the answer to its latest attempt.
+    /// One outcome for each operation. It is final if the operation's phase is `settled`, and otherwise the outcome of the latest attempt.
     var outcomes: [OperationOutcome]
     var openCount: Int
 
@@ -63,8 +63,7 @@ struct OpenCall: Sendable {
         self.request.operations.isEmpty ? nil : self.request.operations[position]
     }
 
-    /// Whether a result means that the operation has reached the log after its `notAfter`. The result is then
-    /// `expired`, or `forgotten` if the operation was very late.
+    /// Whether `result` means that the operation reached the Raft log after its time limit (`notAfter`). The result is `expired` in that case, or `forgotten` if the operation was very late.
     func isTooLate(_ position: Int, _ result: OperationResult?) -> Bool {
         result == .expired || result == .resolved(.forgotten) && self.operation(position)?.kind != .resolve
     }
@@ -73,13 +72,12 @@ struct OpenCall: Sendable {
         Ticket(call: self.number, attempt: self.entries[position].attempts, position: position)
     }
 
-    /// The caller, if the call has an operation that can wait for a batch.
+    /// The id of the caller, if at least one operation may be delayed to share a message with other operations. Nil otherwise.
     var batchedCaller: UInt64? {
         self.entries.contains { $0.assessment.urgency != .immediate } ? self.request.caller : nil
     }
 
-    /// Returns the submission for the current attempt. If the operation has no `notAfter`, chooses one that is `margin`
-    /// after the time-out.
+    /// Returns the submission for the current attempt of an operation. If the operation has no time limit (`notAfter`) yet, sets it to `globalTime` plus the call's time-out plus `margin`.
     mutating func submission(_ position: Int, _ receiver: ReplyReceiver, globalTime: GlobalTime, margin: Duration)
         -> Submission
     {
@@ -103,8 +101,7 @@ struct OpenCall: Sendable {
 /// Identifies one attempt of one operation with a single number.
 struct Ticket: Hashable {
     static let positions = 1 << 10
-    /// Attempts are counted modulo this number, so the answer to an old attempt can be mistaken for the answer to the
-    /// latest attempt. That is safe, because the operation then already counts as possibly applied.
+    /// Attempts are counted modulo this number, so the answer to an old attempt can be mistaken for the answer to the latest attempt. That is safe: an operation with an unanswered attempt is already marked `mayBeInLog`, so a rejection is reported as an unknown outcome.
     private static let attempts = 1 << 5
 
     let number: Int

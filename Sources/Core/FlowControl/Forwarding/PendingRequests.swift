@@ -1,8 +1,7 @@
 package import HoldfastLeases
 package import HoldfastUtilities
 
-/// The operations that this controller forwards to the leader, until each has an outcome. They are first queued, and
-/// then sent in requests.
+/// Tracks the operations that this controller forwards to the leader, until each has an outcome. Operations are first queued, and then sent in requests.
 ///
 /// This type has no side effects. `LeaseTransportWorker` sends the requests that the methods return, and delivers the
 /// outcomes in `replies`.
@@ -206,7 +205,7 @@ package struct PendingRequests: Sendable {
         self.setOutcomes(outcomes, of: id, now: now) { _ in .rejectedLocallyOrUnknown }
     }
 
-    /// Gives operations of a request their outcomes, unless they already have one.
+    /// Sets the outcomes of operations in the request `id`. Skips operations that already have an outcome.
     ///
     /// - Parameter result: returns how the statistics count an outcome.
     private mutating func setOutcomes(

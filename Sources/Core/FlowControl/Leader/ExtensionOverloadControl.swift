@@ -4,8 +4,7 @@
 /// often. If that is not enough, the extensions of some leases are rejected. These are always the same leases, so that
 /// all other leases keep their holders.
 ///
-/// To select the leases, a hash divides them into 128 buckets (`LeaseKey.sheddingBucket`). Extensions are accepted only
-/// if the number of the lease's bucket is below a limit. This applies only to accounts that exceed their share.
+/// To select the leases, a hash divides them into 128 buckets (`LeaseKey.sheddingBucket`). Extensions are accepted only if the number of the lease's bucket is below the *bucket limit*. This limit applies only to accounts whose own extensions have had to wait too long in the queue.
 ///
 /// Holders whose leases were extended at the same time also send their next extensions at the same time. So the load
 /// has peaks. Between two peaks, all extensions are accepted, but the limit is kept for the next peak.
@@ -73,11 +72,10 @@ struct ExtensionOverloadControl: Sendable {
     /// next peak.
     var hasBucketLimit: Bool { self.bucketLimit < Self.allBuckets }
 
-    /// Whether there is a bucket limit, or the queue is so long that there may soon be one.
+    /// Whether extensions are being rejected or may soon be: `bucketLimit` is already lowered, or the queue is so long that it may soon be lowered.
     var mayShed: Bool { self.hasBucketLimit || self.drainTime > self.allowedWait * 0.5 }
 
-    /// Critical operations are added to a batch first. This is the fraction of the remaining space to reserve for
-    /// claims. The scheduler always reserves at least a twentieth of the whole batch.
+    /// The fraction of a batch to reserve for claims, of the space that is left after the critical operations. Even if this is 0, the scheduler reserves a twentieth of the whole batch.
     ///
     /// Extensions get the space that they need, and half of the rest is reserved for claims. For example, if extensions
     /// need 60 % of the space, the result is 0.2. The result is 0 if the queued extensions could then not be proposed
@@ -91,7 +89,7 @@ struct ExtensionOverloadControl: Sendable {
     /// capacity, and the queued ones can be proposed in time. The queue can still contain many old extensions.
     var isRecovering: Bool { self.shareForClaims > 0.125 }
 
-    /// Call this when a due renewal is added to the queue.
+    /// Call this when an extension is added to the queue with the priority of a due renewal (see `Assessment`).
     ///
     /// - Parameters:
     ///   - allowedWait: the time until the lease expires or the deadline of the extension passes, whichever is first.
@@ -126,14 +124,14 @@ struct ExtensionOverloadControl: Sendable {
         self.setPaused(self.hasBucketLimit)
         self.currentDemand = 0
         self.drainTime = 0
-        // Nothing was requested in this time, so reduce the averages accordingly.
+        // No extensions arrived while the queue was idle, so reduce the averages in proportion to the idle time.
         let weight = min(time / max(self.renewalInterval, 1e-9), 1)
         self.averageLoad *= 1 - weight
         self.averageDemand *= 1 - weight
         self.peakLoad *= 1 - weight / 3
     }
 
-    /// Call this after each window, which is half an interval. It detects the beginning and the end of a peak.
+    /// Detects the beginning and the end of a load peak. Call this after each window, which lasts half of `ThroughputEstimate.observationInterval`.
     ///
     /// - Returns: true if the caller must now reject the queued extensions whose bucket is `admittedBuckets` or higher.
     mutating func windowEnded() -> Bool {

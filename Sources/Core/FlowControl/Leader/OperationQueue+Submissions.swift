@@ -6,7 +6,7 @@ extension Submission: QueuedPayload {}
 package struct SubmissionBatch: Sendable {
     /// First the operations, in the order in which they must be applied, and then the reads.
     package var submissions: [Submission]
-    /// See `LeaseBatch.durationPercent`.
+    /// The duration to grant for the extensions in this batch, in percent of the requested duration; see `LeaseBatch.durationPercent`.
     package var durationPercent = 100
 
     package init(submissions: [Submission] = []) { self.submissions = submissions }
@@ -15,7 +15,7 @@ package struct SubmissionBatch: Sendable {
 }
 
 extension OperationQueue<Submission> {
-    /// Queues or rejects each submission; see `takeReplies`.
+    /// Queues or rejects each submission. Call `takeReplies` afterwards to get the rejections.
     package mutating func submit(_ submissions: [Submission], now: Duration) {
         for submission in submissions {
             let isRenewal = submission.assessment.operationClass == .extend

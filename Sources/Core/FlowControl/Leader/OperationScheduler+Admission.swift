@@ -4,13 +4,11 @@ import HoldfastLeases
 // The cluster's admission policy: these functions decide whether a new operation is accepted. An operation that would
 // have to wait too long is rejected immediately, because that costs less than rejecting it later.
 extension OperationScheduler {
-    /// An account with fewer operations than this in the queue is not rejected for the backlog of other accounts.
-    /// Its claims are counted separately from its other operations.
+    /// An account with fewer queued operations than this is not rejected merely because other accounts have filled the queue. The account's claims are counted separately from its other operations.
     private static let guaranteedCount = 8
-    /// The maximum number of due renewals and revokes in the queue for one tenure. Further ones rank as claims.
+    /// How many renewals and revokes for one tenure can be queued with a high priority. Further ones get the low priority of claims.
     private static let dueOperationsPerTenure = 4
-    /// How much longer than a claim an early renewal may be expected to wait and still be accepted, in seconds. So an
-    /// account's claims are rejected before its early renewals.
+    /// A renewal that was sent early waits in the queue for claims. It is accepted even if its expected wait is this many seconds longer than a claim's may be. So an account's claims are rejected before its early renewals.
     private static let longestEarlyWait = 1.0
 
     /// Adds an operation to the queue and returns its slot. Throws a `QueueRejection` if the operation is not accepted.
@@ -66,8 +64,7 @@ extension OperationScheduler {
         }
     }
 
-    /// Whether a due renewal must be rejected to reduce the load. This is true if its account sends too many renewals
-    /// and the bucket of its lease is not admitted.
+    /// Whether a renewal must be rejected to reduce the load. This is true if its account sends too many renewals, and its lease is among those that `ExtensionOverloadControl` has selected for rejection.
     func sheds(_ operation: QueuedOperation) -> Bool {
         operation.sheddingBucket >= self.extensionControl.admittedBuckets
             && self.overloadedAccounts.contains(operation.account)
@@ -90,14 +87,13 @@ extension OperationScheduler {
     }
 
     private func hasSpace(forResultOf operation: QueuedOperation, rank: OperationClass) -> Bool {
-        // The space for results can already be full when a controller becomes the leader. Accounts with few operations
-        // must then still get a part of the space that the replicas keep in reserve.
+        // The stored results can already exceed `limits.storedResults` when a controller becomes the leader. The replicas' own limit is somewhat higher. Offer a small part of that difference, so that accounts with few operations are still served.
         let unused = self.limits.storedResults - operation.assessment.storedResults - self.count
         let free = max(unused, (unused + self.limits.storedResults / 47) / 128)
         return self.results.hasSpace(for: operation.account, isDue: rank != .claim, free: free)
     }
 
-    /// Estimates the time until `count` operations of this rank have been proposed. The default is all queued ones.
+    /// Estimates the time until `count` operations of the priority class `rank` have been proposed, in seconds. Without `count`, the estimate is for all queued operations of this class.
     func drainTime(of rank: OperationClass, count: Int? = nil) -> Double {
         let perBatch = rank == .claim ? self.throughput.claimsPerBatch : self.throughput.batchSize
         return self.throughput.drainTime(count ?? self.count(rank), perBatch: perBatch)

@@ -114,8 +114,7 @@ extension OperationScheduler {
         return count
     }
 
-    /// Rejects the early renewals that have waited for a quarter of their lease's remaining time. Otherwise they could
-    /// wait among the claims until the lease ends. The holder's next attempt will rank as a due renewal.
+    /// Rejects the renewals that wait among the claims because they were sent early, once they have waited for a quarter of their lease's remaining time. They could otherwise wait until the lease expires. The holder's next attempt is closer to the expiry, so it gets the higher priority of a due renewal.
     private mutating func rejectOldRenewals() {
         guard self.count(.claim) > self.claims.total, self.now - self.lastRenewalCheck >= 0.1 else { return }
         self.lastRenewalCheck = self.now

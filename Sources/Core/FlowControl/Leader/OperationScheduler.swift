@@ -14,13 +14,13 @@ import HoldfastLeases
     private(set) var now = 0.0
 
     var slots = SlotStorage()
-    /// The slots of the queued operations. The index is the raw value of their rank, and the costs are bytes.
+    /// One queue of slot numbers for each priority class. The index is the raw value of `Assessment.rank`. Accounts share each queue fairly, by the bytes of their operations.
     var queues = [FairQueue](repeating: FairQueue(costPerTurn: 256), count: OperationClass.allCases.count)
-    /// How many claims each account has queued, without the other operations that rank as claims.
+    /// How many claims each account has queued. Other operations that wait in the queue for claims are not counted.
     private(set) var claims = AccountUsage()
-    /// How many due operations are queued for each tenure, by its token.
+    /// How many renewals and revokes with a high priority (`Assessment.isDue`) are queued for each tenure. The key is the fencing token.
     private(set) var dueCounts: [UInt64: Int] = [:]
-    /// The bytes that the queued operations would add to the state.
+    /// How many bytes the queued operations would add to the lease state.
     private(set) var addedBytes = 0
     var results = StoredResultShares()
     /// The accounts whose due renewals have had to wait too long in the queue. `extensionControl` rejects renewals only
@@ -67,7 +67,7 @@ import HoldfastLeases
                 self.extensionControl.isRecovering && Double(self.count(.extend)) > self.throughput.batchSize
             order += min(operation.leaseLeft ?? 0, skipsBacklog ? 1 : .infinity)
         }
-        // With whole milliseconds, rounding errors do not reorder leases that expire together.
+        // Round to whole milliseconds, so that floating-point errors do not reorder leases that expire at the same time.
         self.queues[rank.rawValue].insert(slot, account: operation.account, order: (order * 1_000).rounded())
         self.earliestDeadline = min(self.earliestDeadline, operation.deadline)
         self.throughput.operationQueued(at: self.now)

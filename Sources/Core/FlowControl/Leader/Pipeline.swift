@@ -2,9 +2,7 @@ package import HoldfastLeases
 
 /// The log entries that a leader has proposed but not applied yet. Decides when the leader may propose another one.
 ///
-/// Operations need not wait for earlier entries, so they take one round trip even between distant controllers. With a
-/// backlog, only two entries are in flight: the controllers process one entry while their disks write the other. The
-/// remaining operations stay in the queue, where urgent operations can overtake others.
+/// The leader proposes a new entry without waiting for earlier entries to commit. So an operation takes only one round trip, even between distant controllers. With a backlog, only two entries are in flight: the controllers process one entry while their disks write the other. The remaining operations stay in the queue, where urgent operations can overtake others.
 package struct Pipeline: Sendable {
     package struct Entry: Sendable {
         let tag: UInt64
@@ -13,8 +11,7 @@ package struct Pipeline: Sendable {
     }
 
     package static let mostEntries = 16
-    /// The leader collects operations for this long per entry in flight before it proposes another entry, because each
-    /// entry costs messages and a disk write.
+    /// After a proposal, the leader waits for this time multiplied by the number of entries in flight before it proposes again. This collects more operations in each entry, which saves messages and disk writes.
     private static let spacing = Duration.milliseconds(4)
 
     private var entries: [Entry] = []

@@ -7,7 +7,7 @@ struct SlotStorage: Sendable {
         var operation: QueuedOperation
         /// When the operation was queued, in seconds since boot.
         var queuedAt: Double
-        /// See `Assessment.rank`.
+        /// The priority class in whose queue the operation waits; see `Assessment.rank`.
         var rank: OperationClass
     }
 
