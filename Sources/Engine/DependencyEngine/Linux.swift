@@ -1,4 +1,4 @@
-// All calls of the C library that the engine makes. A port to another system begins here.
+// This file contains all of the engine's calls into the C library. To port the engine to another system, begin here.
 
 import Glibc
 import HoldfastCCrash
@@ -31,7 +31,7 @@ struct ThreadStatus: Sendable {
         guard file >= 0 else { return false }
         defer { close(file) }
         var bytes = [UInt8](repeating: 0, count: 64)
-        // The state follows the name, which is in parentheses; see proc_pid_stat(5).
+        // In the file, the thread's state follows the thread's name, which is in parentheses; see proc_pid_stat(5).
         guard read(file, &bytes, bytes.count) > 0, let end = bytes.lastIndex(of: UInt8(ascii: ")")) else {
             return false
         }
@@ -64,7 +64,7 @@ func usableCores(online: Int, read: (String) -> String) -> Int {
     var quotas = (0...group.count).map {
         read("/sys/fs/cgroup/\((group.prefix($0) + ["cpu.max"]).joined(separator: "/"))")
     }
-    // A container with version 1 of control groups has two files instead.
+    // With version 1 of control groups, the quota and its period are in two files instead of `cpu.max`.
     quotas.append(read("/sys/fs/cgroup/cpu/cpu.cfs_quota_us") + read("/sys/fs/cgroup/cpu/cpu.cfs_period_us"))
     for quota in quotas {
         let times = quota.split(whereSeparator: \.isWhitespace).compactMap { Int($0) }.filter { $0 > 0 }
@@ -80,7 +80,7 @@ func usableCores(online: Int, read: (String) -> String) -> Int {
 func startThread(name: String, _ body: @escaping @Sendable () -> Void) -> Bool {
     let start = Unmanaged.passRetained(
         ThreadStart {
-            // Swift's module for the C library declares neither `pthread_setname_np` nor `prctl`.
+            // Set the thread's name through /proc, because Swift's module for the C library declares neither `pthread_setname_np` nor `prctl`.
             if let file = fopen("/proc/thread-self/comm", "we") {
                 fputs(name, file)
                 fclose(file)

@@ -34,7 +34,7 @@ public func withEngine<Result>(
     let run = Task { try await engine.run() }
     let unexpected = Locked<EngineError?>(nil)
     let watching = Task {
-        // `Engine.run` reports the problems of a shutdown itself.
+        // Ignore failures during the shutdown, because `Engine.run` throws an error for them.
         for await event in events where event.engineState == .running {
             guard let problem = event.kind == .abandoned ? event.reason : event.error,
                 !failing.contains(where: { $0 == "*" || "\(event.manifold)/".hasPrefix("\($0)/") }),
@@ -82,8 +82,7 @@ private struct UnexpectedFailure: Error, CustomStringConvertible {
     }
 }
 
-/// Waits until the engine has ended. The clock follows real time for `realTime`, and then moves quickly past all
-/// deadlines.
+/// Waits until the engine has ended. Meanwhile, advances the manual clock at the speed of real time for the duration `realTime`, and after that in large steps, so that all deadlines pass quickly.
 private func end(_ run: Task<Void, any Error>, _ clock: ManualClock?, realTime: Duration) async -> Result<
     Void, any Error
 > {

@@ -246,7 +246,7 @@ private struct ImpactSimulation {
             }
         }
         self.process(message)
-        // Usually, each manifold starts and stops only a few times. The limit makes the simulation end in any case.
+        // Limit the number of steps, so that the simulation ends even if manifolds keep restarting. Usually, each manifold starts and stops only a few times.
         var remaining = 64 * self.machine.nodes.count + 1_000
         while remaining > 0, self.advance() { remaining -= 1 }
     }

@@ -22,8 +22,7 @@ extension Engine {
             case .cancel(let id): self.slots[id].handle?.cancel()
             case .abandon(let id), .ended(let id):
                 if let handle = self.slots[id].handle.take() {
-                    // A worker that has ended has already left its coverages, so this loop affects only abandoned
-                    // workers.
+                    // Stop waiting for this worker before the leases that it works under are ended; see `Coverage`. This affects only an abandoned worker, because a worker that has ended has already removed itself.
                     for coverage in handle.coverages { coverage.abandon(handle) }
                     self.ended.workers.append(handle)
                 }
@@ -111,12 +110,12 @@ extension Engine {
             && (event.kind == .failed || event.kind == .parked)
         // A log handler can change its level at any time.
         let isLogged = self.logger.logLevel <= event.logLevel
-        // Return early if nothing would receive the event, because creating its texts takes time.
+        // Return early if nothing would receive the event, because building the event's strings takes time.
         guard mayHaveLines || self.metrics != nil || isLogged || self.events.hasObservers else { return }
         let engineEvent = self.machine.engineEvent(from: event)
         var lines: [FlightLine] = []
         if mayHaveLines, event.kind == .failed || engineEvent.error != nil, let id = event.manifold {
-            // The recorded lines are in the handle of the worker, which either still runs or has just ended.
+            // The log lines that were recorded before the failure are in the worker's handle. Look in both places, because the worker either still runs or has just ended.
             for case let handle? in [self.ended.workers.last, self.slots[id].handle]
             where handle.id == id && handle.generation == event.generation {
                 lines = handle.log.takeLines()

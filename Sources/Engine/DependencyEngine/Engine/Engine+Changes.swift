@@ -1,7 +1,6 @@
 import HoldfastUtilities
 
-// All changes of the graph follow the same rules. The machine checks a `GraphPlan`, and `apply` carries it out in one
-// step.
+// All changes of the graph take two steps. `EngineMachine` first checks the change and returns a `GraphPlan`. Then `apply` carries out the whole plan at once.
 extension Engine {
     /// Adds the manifolds of a graph. If the engine is running, it starts them in dependency order.
     ///
@@ -18,11 +17,9 @@ extension Engine {
     /// - Throws: `InstallError`, like the method that takes a `Graph`.
     public func install(_ manifolds: [Manifold]) throws(InstallError) { try self.install(Graph(manifolds)) }
 
-    /// Adds a prefix, or makes its workers match `graph`. Does not wait for them.
+    /// Installs the manifolds of `graph` under a name prefix, such as `tenants/north`. If the prefix is already installed, adds, removes and restarts its workers so that they match `graph`. Does not wait for the workers.
     ///
-    /// As in a reload, workers with the same inputs and settings keep running. Prefixes that were installed separately
-    /// under this one stay as they are. If `graph` contains several prefixes, each invalid one keeps its old workers;
-    /// see `GraphChanges.rejected`.
+    /// Workers whose inputs and settings have not changed keep running. Nested prefixes that were installed by other calls stay as they are. If `graph` declares a nested prefix that is not valid, only that prefix keeps its old workers; see `GraphChanges.rejected`.
     ///
     /// A prefix of the main graph or of a plugin cannot be updated.
     ///
@@ -58,8 +55,7 @@ extension Engine {
     /// Removes a manifold, or a prefix with everything that its declaration contains, and waits until their workers
     /// have ended.
     ///
-    /// A worker or a request can remove its own tenant. The tenant cannot stop before that caller has finished, so this
-    /// method then returns while the tenant's workers still run.
+    /// The caller may be one of the removed workers, or may use the value of such a worker in `withValue`. Waiting would then deadlock, so this method returns while the removed workers still run.
     ///
     /// - Throws: `InstallError` for an unknown name, and for a prefix of the main graph or of a plugin.
     ///   `EngineError.failedStops` if a worker does not stop cleanly. That worker is still removed.
@@ -85,7 +81,7 @@ extension Engine {
         if !problems.isEmpty { throw EngineError.failedStops(problems) }
     }
 
-    /// The worker of the current task, and the workers whose values the task uses in `withValue`.
+    /// The workers that cannot end before the current task continues: the worker that runs the task, and the workers whose values the task uses in `withValue`.
     private var workersDelayedByCaller: [ManifoldID] {
         let logs = Self.borrowed.map(\.log) + [WorkerContext.current?.log].compactMap(\.self)
         return logs.compactMap { log in
@@ -93,8 +89,7 @@ extension Engine {
         }
     }
 
-    /// Replaces the graph of the previous call, and restarts the workers whose declarations or settings differ. Changes
-    /// nothing if it throws.
+    /// Replaces the manifolds that the previous reload installed with `graph`, and restarts the workers whose declarations or settings differ. Changes nothing if it throws.
     ///
     /// - Parameter commit: makes the new settings current. Called after the graph has been checked, and before any of
     ///   its workers starts.
@@ -121,7 +116,7 @@ extension Engine {
         return changes
     }
 
-    /// Marks the new prefixes and the new quarantinable manifolds that must be installed as parked.
+    /// Returns the plan with the parks that the agent has saved, so that a parked worker stays stopped after a restart of the agent. This affects only new prefixes and new quarantinable manifolds.
     private func addingSavedParks(to plan: GraphPlan) -> GraphPlan {
         guard let parkReason = self.parkReason else { return plan }
         var plan = plan

@@ -101,7 +101,7 @@ extension Engine {
         }
     }
 
-    /// Whether the condition can no longer be met, because the engine ends.
+    /// Whether the condition can no longer be met, because the engine is shutting down or has ended.
     private func isTooLate(for condition: Condition) -> Bool {
         guard case .ready(_, let endsAtShutdown) = condition else { return false }
         return endsAtShutdown ? !self.machine.acceptsManifolds : self.machine.state == .stopped

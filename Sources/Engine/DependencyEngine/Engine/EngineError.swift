@@ -13,7 +13,7 @@ public enum InstallError: Error, Sendable, Hashable, CustomStringConvertible {
     /// Two manifolds have the same name. `site` says where the rejected one was declared, and `existing` where the
     /// other one was.
     case duplicate(name: String, site: String, existing: String)
-    /// The prefix belongs to another declaration, which the text describes.
+    /// Another declaration already uses this name prefix. `declaration` says where that declaration is.
     case prefixInUse(String, declaration: String)
     /// Manifolds need each other in a cycle. Each manifold in the array needs the next one. The first and the last
     /// manifold are the same.
@@ -28,7 +28,7 @@ public enum InstallError: Error, Sendable, Hashable, CustomStringConvertible {
     case badName(String, site: String)
     /// The manifold to remove is not installed.
     case notInstalled(String)
-    /// An option of the manifold is not valid, or does not fit its form.
+    /// An option of the manifold is not valid, or cannot work for this kind of manifold, such as a probe for a job.
     case badPolicy(name: String, site: String, problem: String)
     /// The engine is shutting down or has ended.
     case ended
@@ -69,8 +69,7 @@ public enum EngineError: Error, Sendable, CustomStringConvertible {
     case fatal(manifold: String, any Error)
     /// A manifold failed too often, and its restart policy ends the engine. The process should exit with `code`.
     case budgetSpent(manifold: String, code: Int32, lastError: String)
-    /// Workers have failed, or were cancelled or abandoned, when they had to stop. Contains the problem of each one, by
-    /// its name.
+    /// Some workers did not stop cleanly: they threw an error, or had to be cancelled or abandoned. The dictionary maps the name of each such worker to its problem.
     case failedStops([String: String])
     /// There is no manifold with this name.
     case unknownManifold(String)

@@ -31,8 +31,7 @@ public struct EngineEvent: Sendable, Hashable {
         case resumed
         /// The start function or the worker did not end in time. The engine continues without waiting for it.
         case abandoned
-        /// Something is wrong, but nothing has stopped because of it. `reason` says what. If this concerns the engine
-        /// itself, `manifold` is an empty string.
+        /// Something is wrong, but nothing has stopped because of it. `reason` describes the problem. If the problem concerns the engine itself, `manifold` is an empty string.
         case warning
         /// The state of the engine changed. The `manifold` of this event is an empty string.
         case engine
@@ -49,8 +48,7 @@ public struct EngineEvent: Sendable, Hashable {
     /// The number of failures in a row, plus 1. So this is 1 during the first attempt to start. 0 for events of the
     /// engine.
     ///
-    /// A `failed` event includes the failure that it reports, unless this failure is fatal. After a failure, the count
-    /// begins again if the manifold had been ready for some time (see `RestartPolicy.healthyAfter`).
+    /// In a `failed` event, the number already counts the reported failure, unless that failure is fatal. If the manifold had been ready for some time before it failed, earlier failures are not counted (see `RestartPolicy.healthyAfter`).
     public var attempt: Int = 0
     /// Explains the event, for example why the worker was asked to stop. Nil if there is no explanation.
     public var reason: String?
@@ -72,7 +70,7 @@ extension EngineEvent {
         self.kind.logLevel(hasError: self.error != nil, willRetry: self.retryIn != nil)
     }
 
-    /// - Parameter message: replaces the usual text.
+    /// Writes the event to `logger`. If `level` and `message` are set, they replace the event's own level and text.
     func log(to logger: Logger, level: Logger.Level? = nil, message: String? = nil) {
         var metadata: Logger.Metadata = ["event": "\(self.nameInLog)"]
         if !self.manifold.isEmpty {
@@ -104,7 +102,7 @@ extension EngineEvent {
     private var subject: String {
         switch self.kind {
         case .engine: "the engine is \(self.engineState.rawValue)"
-        // The reason continues this sentence.
+        // For a warning, `log(to:)` appends the reason directly, so that the name and the reason form one sentence.
         case .warning: self.manifold.isEmpty ? "" : "\(self.manifold) "
         default: "\(self.manifold) \(self.kind.rawValue)"
         }

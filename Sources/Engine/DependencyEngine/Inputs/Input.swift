@@ -30,7 +30,7 @@ public enum InputKind: String, Sendable, Hashable, Codable, CaseIterable {
 public struct InputEdge: Sendable {
     /// The name of the resource or of the group.
     package var name: String
-    /// The name without the prefix of the scope that declares it.
+    /// The name as it was written in the declaration, before the engine added a prefix such as `tenants/north/`.
     let declaredName: String
     /// How the manifold depends on the resource.
     package let kind: InputKind
@@ -41,7 +41,7 @@ public struct InputEdge: Sendable {
     package let isAfter: Bool
     /// Whether `name` is the name of a `ResourceGroup`. If so, the manifold depends on all members of the group.
     package let isGroup: Bool
-    /// If this is set, the input is a fixed value and depends on no manifold.
+    /// Set if the input is a `Setting`. Such an input has a value of its own, and depends on no manifold.
     private(set) var setting: DeclaredSetting?
 
     /// Whether the input is the engine itself.
@@ -102,7 +102,7 @@ public struct InputValues: Sendable {
             /// The value of a required or optional input.
             case value(any Output)
             case member(any Output, group: String)
-            /// The provider's own cell.
+            /// The cell that contains the provider's current value, for an input that is received as a `Deferred`.
             case deferred(OutputCell)
         }
 
@@ -113,13 +113,12 @@ public struct InputValues: Sendable {
     /// A manifold has few inputs, so a linear search is faster than a dictionary. An optional input has no entry if its
     /// provider was not ready.
     let entries: [Entry]
-    /// The worker that starts, through which the inputs reach the engine. Storing the engine itself would be slower,
-    /// because all threads would change its reference count.
+    /// The worker that is starting. The inputs get the engine from it. Storing the engine itself here would be slower, because all threads would change the engine's reference count.
     let worker: WorkerHandle
 
     var engine: Engine { self.worker.engine }
 
-    /// Returns the full name of the input that the manifold has declared as `name`.
+    /// Returns the name of an input including its prefix, such as `tenants/north/database` for the declared name `database`.
     func fullName(of name: String, isGroup: Bool = false) -> String {
         guard self.worker.manifold.prefix != nil else { return name }
         return self.worker.manifold.edges.first { $0.declaredName == name && $0.isGroup == isGroup }?.name ?? name

@@ -10,7 +10,7 @@ public struct Watched<Value: Sendable>: Sendable {
     /// Changes the value of a `Watched`. A setter can be used from any task.
     public struct Setter: Sendable {
         fileprivate let cell: OutputCell
-        /// Only the lock is used, and not its value. See `EngineLog.recorderLock` for why the value is not `Void`.
+        /// Makes calls of `set` and `update` run one at a time. The `Bool` is unused; see `EngineLog.recorderLock` for why it is not `Void`.
         private let lock = Locked(false)
 
         fileprivate init(cell: OutputCell) {

@@ -47,7 +47,7 @@ extension EngineMachine {
         }
     }
 
-    /// Releases the name of a group without members and dependents, so that another group can use its index.
+    /// Deletes the group if it has neither members nor dependents, so that another group can use its index.
     private mutating func releaseIfUnused(_ group: Int) {
         guard self.groups[group].members.isEmpty, self.groups[group].dependents.isEmpty else { return }
         self.groupIDs[self.groups[group].name] = nil

@@ -11,8 +11,7 @@ extension EngineMachine {
     mutating func park(prefix: String) {
         self.scopes.change(prefix) { $0.isParked = true }
         let ids = self.scopes.manifolds(under: prefix)
-        // End all settle windows first. Otherwise, parking a group member would start a manifold that waits for this
-        // member.
+        // First cancel the delayed starts under this prefix. Otherwise, a manifold that waits for a group member would start as soon as that member is parked, only to be parked itself.
         for id in ids { self.endSettling(id) }
         for id in ids { self.keepParked(id) }
     }
@@ -26,7 +25,7 @@ extension EngineMachine {
         self.startDelayedDependents(id)
     }
 
-    /// Explains why the manifold is parked. Nil if an ordinary request has parked the manifold itself.
+    /// Explains why the manifold is parked. Nil if there is no special reason, because `Engine.park` was called for the manifold itself.
     func parkReason(_ id: ManifoldID) -> String? {
         self.scopes.parkedPrefix(above: self.nodes[id].name).map { "its prefix \($0) is parked" }
             ?? self.parkReasons[id]
@@ -39,11 +38,11 @@ extension EngineMachine {
         self.startIfPossible(id)
     }
 
-    /// Ends the park of a prefix. Manifolds and nested prefixes with a park of their own stay parked.
+    /// Resumes a parked prefix. Manifolds and nested prefixes that were also parked individually stay parked.
     mutating func resume(prefix: String) {
         self.scopes.change(prefix) { $0.isParked = false }
         let ids = self.scopes.manifolds(under: prefix).filter { !self.nodes[$0].hasOwnPark }
-        // End all holds before the first start, so that a manifold that needs a group waits for the group's members.
+        // Unpark all manifolds before starting any. Otherwise, a manifold that needs a group would start without waiting for members that are still parked.
         for id in ids { self.endHold(id) }
         for id in ids { self.startIfPossible(id) }
     }

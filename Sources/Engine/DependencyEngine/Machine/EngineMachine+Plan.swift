@@ -10,11 +10,11 @@ struct GraphPlan {
     var isReload = false
     /// The prefixes that must be parked before their workers start.
     var parkedPrefixes: [String] = []
-    /// See `GraphChanges.rejected`.
+    /// The nested prefixes that keep their old workers, because their new declarations are not valid.
     var rejected: [String: InstallError] = [:]
 }
 
-/// Determines what a change replaces, and checks it. These methods change nothing; `apply` does that.
+/// The `plan` methods check a change of the graph, and determine which manifolds it replaces. They change nothing; `apply` carries out the plan.
 extension EngineMachine {
     func plan(installing graph: Graph, owner: ScopeOwner) throws(InstallError) -> GraphPlan {
         try self.plan(graph, owner: owner, replacing: GraphPlan())
@@ -29,7 +29,7 @@ extension EngineMachine {
 
     /// Plans the removal of one manifold, or of a prefix that was installed at run time.
     func plan(removing name: String) throws(InstallError) -> GraphPlan {
-        // A tenant's prefix can equal the name of a manifold. In that case, remove the tenant and not the manifold.
+        // `name` can be both a manifold and a prefix that was installed at run time, such as a tenant. In that case, remove the prefix and not the manifold.
         let isTenant = self.scopes[name]?.declaration?.owner == .runTime
         if !isTenant, let id = self.ids[name], self.futureManifold(id, without: []) != nil {
             return GraphPlan(previous: [id])
@@ -38,7 +38,7 @@ extension EngineMachine {
         return try self.plan(removingPrefix: name)
     }
 
-    /// Plans the update of a prefix that was installed at run time. `graph` is its new block. A nested prefix whose new
+    /// Plans the update of a prefix that was installed at run time. `graph` is the new declaration of the prefix. A nested prefix whose new
     /// declaration is not valid keeps its old workers.
     func plan(updating prefix: String, to graph: Graph) throws(InstallError) -> GraphPlan {
         var (graph, removal) = (graph, try self.plan(removingPrefix: prefix))
@@ -58,8 +58,7 @@ extension EngineMachine {
             removal.previousPrefixes.subtract(kept.previousPrefixes)
         }
         let valid = tenants.filter { removal.rejected[$0.key] == nil }.sorted { $0.key < $1.key }.map(\.value)
-        // The outer block still declares the names of rejected prefixes, so that no input refers to another manifold
-        // instead.
+        // Keep the names under the rejected prefixes in the declaration of the outer prefix. Otherwise, an input with such a name would refer to a manifold outside the prefix.
         removal.scopes[prefix] = ScopeDeclaration.all(in: graph, owner: .runTime)[prefix]
         return try self.plan(Graph(joining: [outer] + valid), owner: .runTime, replacing: removal)
     }
@@ -74,7 +73,7 @@ extension EngineMachine {
         return GraphPlan(previous: Set(ids), previousPrefixes: prefixes)
     }
 
-    /// Adds the declarations of `graph` to a plan that only removes the previous ones.
+    /// Returns a checked plan that installs `graph`. `removal` lists the manifolds and prefixes that `graph` replaces.
     func plan(_ graph: Graph, owner: ScopeOwner, replacing removal: GraphPlan) throws(InstallError) -> GraphPlan {
         guard self.acceptsManifolds else { throw .ended }
         var plan = removal
@@ -82,7 +81,7 @@ extension EngineMachine {
         try self.checkPrefixes(of: graph, owner: owner, in: plan)
         plan.manifolds = graph.manifolds.map { declared in
             var manifold = declared.resolved { self.declaration(of: $0, after: plan) }
-            // A worker can declare a graph with a `Setting` from before the latest reload.
+            // Use the latest values of the settings, because a worker may have declared this graph with a `Setting` from before the latest reload.
             if !plan.isReload { manifold.settings = manifold.settings.map(\.latest) }
             return SharedManifold(manifold)
         }
@@ -96,8 +95,7 @@ extension EngineMachine {
 
     /// Checks that all names are valid, and that each prefix has only one declaration.
     ///
-    /// A manifold that is called `north/mailer` outside the block `north` counts as a second declaration of `north`,
-    /// because its inputs would refer to manifolds outside that block.
+    /// A manifold that is called `north/mailer`, but is declared outside `Graph(prefix: "north")`, counts as a second declaration of `north`. Its name suggests that it belongs to that graph, but its inputs would refer to manifolds outside it.
     private func checkPrefixes(of graph: Graph, owner: ScopeOwner, in plan: GraphPlan) throws(InstallError) {
         var seen: [String: PrefixBlock] = [:]
         for block in graph.blocks {
@@ -134,8 +132,7 @@ extension EngineMachine {
 }
 
 extension Graph {
-    /// Splits a graph that consists of one block. Returns the block's own manifolds as `outer`, and each directly
-    /// nested block under its prefix in `nested`.
+    /// Splits a graph that was created with `Graph(prefix:)`. `outer` contains the manifolds that are declared directly in it. `nested` contains one graph for each directly nested prefix.
     fileprivate func splittingNestedBlocks() -> (outer: Graph, nested: [String: Graph]) {
         var (outer, nested) = (Graph(), [String: Graph]())
         outer.blocks = [self.blocks[0]]

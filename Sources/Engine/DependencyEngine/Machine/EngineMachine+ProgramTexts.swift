@@ -1,11 +1,11 @@
 import HoldfastUtilities
 import Logging
 
-/// The texts for people who run programs; see `EngineConfiguration.speaksOfPrograms`.
+/// The wording of logs and reports for agents that run external programs; see `EngineConfiguration.speaksOfPrograms`.
 extension EngineMachine {
     var speaksOfPrograms: Bool { self.configuration.speaksOfPrograms }
 
-    /// See `ManifoldReport.label`.
+    /// Returns the state of a manifold as the command `status` shows it, such as `done` for a finished job.
     func label(_ id: ManifoldID) -> String {
         let (node, state) = (self.nodes[id], self.manifoldState(id))
         if node.isFinishedJob { return "done" }
@@ -40,7 +40,7 @@ extension EngineMachine {
         guard let id = event.manifold else {
             return event.engineState == .draining ? "stopping the stack" : nil
         }
-        // The connection to the cluster is not a program, so it is logged only if it fails.
+        // Log a built-in worker, such as the connection to the cluster, only if it fails, because it is not one of the user's programs.
         guard self.nodes[id].manifold?.isFromFile != false || texts.error != nil else { return nil }
         let name = texts.manifold
         let delay = texts.retryIn.map { "\($0.inMilliseconds / 1_000).\($0.inMilliseconds / 100 % 10)s" }
@@ -55,7 +55,7 @@ extension EngineMachine {
             if let error = texts.error { return "\(name) did not stop cleanly: \(error)" }
             guard !event.isDone, case .stop(let reason) = event.details else { return nil }
             return switch reason {
-            // The line about the failure is enough.
+            // Do not log this stop, because the failure that caused it was already logged.
             case .failed, .startTooSlow, .readyTooSlow: nil
             case .shutdown, .bounceRequestedByWorker: "\(name) stopped"
             case .parked: "\(name) stopped on request"

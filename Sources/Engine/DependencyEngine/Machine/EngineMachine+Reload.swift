@@ -6,8 +6,7 @@ public struct GraphChanges: Sendable {
     public var removed: [String] = []
     /// The workers whose declaration has changed, and those that had to stop with them.
     public var restarted: [String] = []
-    /// The nested prefixes that an update has left as they were, because their declarations are not valid. The log
-    /// names them too.
+    /// The nested prefixes whose new declarations are not valid, each with its error. The update has left their workers unchanged, and has logged a warning for each.
     public var rejected: [String: InstallError] = [:]
     /// The settings in the new declarations. `isNew` is true if the previous declaration did not have this value.
     package var settings: [(value: any Sendable, isNew: Bool)] = []
@@ -68,7 +67,7 @@ extension EngineMachine {
         let changed = (outdated + replaced).filter { self.nodes[$0].hold != .parkedOnRequest }
         let restarted = Set(changed + stopped.dropFirst(parked.count)).subtracting(leaving)
         for case (let id, false) in switched where self.isWaitingForRequest(id) { self.resume(id) }
-        // The new declaration may have removed the cause of a failure.
+        // Let changed manifolds start even if they had failed, because the new declaration may have removed the cause.
         for id in changed { self.resume(id) }
 
         changes.added.sort()
@@ -93,7 +92,7 @@ extension Manifold {
     /// dictionary.
     private var sortedEdges: [InputEdge] { self.edges.sorted { $0.name < $1.name } }
 
-    /// Whether a worker of `other` can continue under this declaration, if the settings are the same.
+    /// Whether a worker that was started from the declaration `other` can keep running when this declaration replaces it. The caller must compare the settings separately.
     fileprivate func isCompatible(with other: Manifold) -> Bool {
         let hasSameInputs = self.sortedEdges.elementsEqual(other.sortedEdges) {
             ($0.name, $0.kind, $0.isAfter, $0.isGroup) == ($1.name, $1.kind, $1.isAfter, $1.isGroup)

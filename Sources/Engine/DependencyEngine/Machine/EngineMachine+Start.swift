@@ -3,10 +3,9 @@ import HoldfastUtilities
 extension EngineMachine {
     /// Starts the manifold if its required inputs are ready and nothing else keeps it down. Does nothing otherwise.
     ///
-    /// If an optional input is likely to be ready soon, the start is delayed by a short time (the settle window).
-    /// For group members that are restarting, the delay can last until `longestWaitForMembers`.
+    /// If an optional input is likely to be ready soon, the start is delayed by a short time (the settle window). If members of a needed group are restarting, the start can be delayed by up to `longestWaitForMembers` more.
     ///
-    /// - Parameter hasSettled: Whether the manifold has already waited for that time.
+    /// - Parameter hasSettled: Whether the manifold has already waited for the settle window.
     mutating func startIfPossible(_ id: ManifoldID, hasSettled: Bool = false) {
         guard self.state == .running, self.nodes[id].mayStart else { return }
         let isSettling = self.nodes[id].settleTimer != nil
@@ -45,7 +44,7 @@ extension EngineMachine {
         return input.kind == .optional && self.nodes[input.provider].isExpected
     }
 
-    /// See `MachineNode.hasLostMember`.
+    /// Whether the manifold must wait for the whole settle window before it restarts. This is the case after a member of a needed group has stopped, because more members may stop soon.
     private func mustFinishSettleWindow(_ id: ManifoldID) -> Bool {
         self.nodes[id].hasLostMember && !self.nodes[id].waitsForMembers
     }
@@ -128,8 +127,7 @@ extension EngineMachine {
         if let deadline = readiness.deadline { self.setStateTimer(id, after: deadline) }
     }
 
-    /// Runs the worker that a cancelled start function has returned, so that it can clean up. The worker has the same
-    /// time to stop as any other.
+    /// Handles a start function that has returned a worker although it was cancelled. The worker runs so that it can clean up, and gets the usual time to stop.
     mutating func cancelledStartReturned(_ id: ManifoldID, _ stop: MachineNode.Stop) {
         var stop = stop
         stop.progress = .requested
@@ -169,9 +167,7 @@ extension EngineMachine {
         for index in self.nodes[id].inputs.indices { self.nodes[id].inputs[index].isAwaited = false }
     }
 
-    /// Called when an input of a manifold has become ready. If the manifold is down, this method starts it if possible,
-    /// even if it had failed before. A manifold that was parked on request stays down, and a fixed delay is
-    /// kept. If the manifold is running, it reacts at the end of the settle window. See `settleWindowEnded`.
+    /// Called when an input of a manifold has become ready. If the manifold is down, this method starts it if possible, even if it had failed before. The exceptions are a manifold that was parked on request, and a restart delay with `isFixed`. If the manifold is running and the input is optional, `settleWindowEnded` restarts it a short time later.
     private mutating func inputBecameReady(_ dependent: MachineNode.Dependent) {
         let id = dependent.manifold
         // Allow the manifold to start again, but do not reset the number of failures. Otherwise, the delay between
@@ -191,8 +187,7 @@ extension EngineMachine {
 // MARK: Settle windows
 
 extension EngineMachine {
-    /// How long a manifold that needs a group waits for members that are restarting. Without this wait, the manifold
-    /// would start twice.
+    /// How long a manifold that needs a group delays its start for members that are restarting. Without this delay, the manifold would start without these members, and restart when they are ready.
     static let longestWaitForMembers = Duration.seconds(5)
 
     /// Whether an input is a group member that is starting or restarting, and needs only time to become ready.

@@ -26,8 +26,7 @@ extension EngineMachine {
     /// Determines the order of the new stops and of the stops of their providers. Then asks each worker to end that
     /// does not have to wait for another worker.
     ///
-    /// Call this after all stops of one step have been decided. Otherwise, a provider could stop before its user is
-    /// known to stop too.
+    /// Call this only after all `requestStop` calls for the current message. Otherwise, a provider could be asked to end before the engine has recorded that its dependent must stop first.
     mutating func orderStops() {
         guard !self.newStops.isEmpty else { return }
         let new = exchange(&self.newStops, with: [])
@@ -37,12 +36,10 @@ extension EngineMachine {
         for id in exchange(&self.undecidedStops, with: []) + reordered + new { self.askToStopInTurn(id) }
     }
 
-    /// Whether stopping providers must wait until this manifold or its users have stopped. Providers do not wait for a
-    /// worker that keeps running.
+    /// Whether a stopping provider of this manifold must wait for it, or for its dependents, to end. False for a worker that keeps running, because such a worker continues without the provider.
     private func delaysProviders(_ id: ManifoldID) -> Bool { !self.nodes[id].isRunning || self.nodes[id].isFinishedJob }
 
-    /// Returns the stopping manifolds that were not asked to end yet, among `new` and their direct or indirect
-    /// providers.
+    /// Searches `new` and their direct and indirect providers. Returns those manifolds that must stop, but whose workers were not asked to end yet.
     private func waitingStops(affectedBy new: [ManifoldID]) -> [ManifoldID] {
         var (seen, work) = (Set(new), new)
         while let id = work.popLast() {
@@ -55,7 +52,7 @@ extension EngineMachine {
 
     /// Returns the manifolds that have one of `ids` as an input, the users of those, and so on.
     ///
-    /// - Parameter isFollowed: whether an input counts.
+    /// - Parameter isFollowed: returns whether the search continues to this dependent.
     /// - Returns: The direct users of each manifold that was reached, including `ids`.
     func allUsers(of ids: [ManifoldID], isFollowed: (MachineNode.Dependent) -> Bool) -> [ManifoldID: [ManifoldID]] {
         var users: [ManifoldID: [ManifoldID]] = [:]
@@ -81,14 +78,13 @@ extension EngineMachine {
 
     /// Called when a call of `Engine.withValue` no longer uses the output of the current worker.
     mutating func borrowEnded(_ id: ManifoldID) {
-        // The count is already 0 if the engine has stopped waiting.
+        // The count is already 0 if the worker's stop has timed out waiting for these calls; see `stopWaitingForBorrowers`.
         guard self.nodes[id].borrowerCount > 0 else { return }
         self.nodes[id].borrowerCount -= 1
         self.askToStopInTurn(id)
     }
 
-    /// Called when calls of `Engine.withValue` still use the worker's output at the end of its stop time. The stop then
-    /// continues without waiting for these calls.
+    /// Called when a worker must stop, but calls of `Engine.withValue` still use its output after its `graceful` time limit. The stop then continues without waiting for these calls.
     mutating func stopWaitingForBorrowers(of id: ManifoldID) {
         guard exchange(&self.nodes[id].borrowerCount, with: 0) > 0 else { return }
         let problem = "a call of withValue still used its value after \(self.nodes[id].stopDeadlines.graceful)"
@@ -103,8 +99,7 @@ extension EngineMachine {
         self.nodes[user].isStopping && self.allUsers(of: ids) { self.delaysProviders($0.manifold) }[user] != nil
     }
 
-    /// Lets a stopping manifold wait only for the workers that have received its output, and not for those with a
-    /// handle.
+    /// Speeds up the stop of a manifold. It still waits for the workers that have received its output directly, but no longer for those that only have a `Deferred` handle to it.
     mutating func makeStopUrgent(_ id: ManifoldID) {
         guard case .stopping(let phase, var stop) = self.nodes[id].state else { return }
         stop.isUrgent = true
@@ -125,7 +120,7 @@ extension EngineMachine {
         for user in users { self.requestStop(user, .inputStopped(id)) }
     }
 
-    /// Cancels a stopping worker whose permit is lost, without waiting for its turn.
+    /// Cancels a stopping worker because the lease that it works under is lost (see `Permit`). Does not wait until its dependents have ended.
     mutating func cancelAfterLoss(_ id: ManifoldID) {
         self.askToStop(id)
         if case .stopping(_, let stop) = self.nodes[id].state, stop.progress == .requested { self.cancelSlowStop(id) }
@@ -144,8 +139,7 @@ extension EngineMachine {
         }
     }
 
-    /// Stops the standbys that need `id` as an input of the kind `after`. Called when `id` is no longer ready. A
-    /// standby has not started its program yet, so it must wait until `id` is ready again.
+    /// Called when `id` is no longer ready. Stops its dependents that have it as an `after` input and are still standbys, for example because they wait for a lease. A standby has not started its program yet, and must not start it until `id` is ready again.
     private mutating func stopStandbys(after id: ManifoldID) {
         for dependent in self.nodes[id].dependents where dependent.isAfter && self.nodes[dependent.manifold].isStandby {
             self.requestStop(dependent.manifold, .inputStopped(id))
@@ -176,7 +170,7 @@ extension EngineMachine {
         if self.shutdown.isForced {
             self.cancel(id)
         } else {
-            // A worker that stops before the others drain keeps its time for draining.
+            // A worker that a shutdown stops early (see `stoppingFirst`) has had no time to finish its current work. So add its `drainDeadline` to its time limit.
             let drainTime = self.shutdown.stoppingFirst.isEmpty ? nil : self.nodes[id].manifold?.drainDeadline
             self.setStateTimer(id, after: self.nodes[id].stopDeadlines.graceful + (drainTime ?? .zero))
         }
@@ -245,8 +239,7 @@ extension EngineMachine {
         self.endIfFatal(id, failure)
     }
 
-    /// See `StopSignal.followsFailure`. A program that exits with 0 after a batch resets `inARow`, so it does not count
-    /// as failed.
+    /// Whether the worker is stopped because it has failed, or because an error shuts the engine down. A program that has exited with 0 after a batch of work does not count as failed; its `inARow` is 0.
     func stopFollowsFailure(_ id: ManifoldID) -> Bool {
         guard self.fatalErrors.isEmpty else { return true }
         guard case .stopping(_, let stop) = self.nodes[id].state else { return false }
@@ -310,7 +303,7 @@ extension EngineMachine {
             }
         }
         for provider in self.stopOrders.remove(id) { self.askToStopInTurn(provider) }
-        // Collect these first, because a manifold that is removed leaves its groups.
+        // Find the dependents that have delayed their start before `id` is removed. The removal takes `id` out of its groups, and so deletes its links to the manifolds that need these groups.
         let settling = self.settlingDependents(of: id)
         if self.nodes[id].isBeingRemoved { self.removeOrReplace(id) }
         for next in [id] + settling { self.startIfPossible(next) }
@@ -335,7 +328,7 @@ extension EngineMachine {
         self.startIfPossible(id)
     }
 
-    /// Restarts a manifold whose lease is running out. During a shutdown, it only stops.
+    /// Restarts a manifold at its worker's request, because the worker's lease is running out. During a shutdown, the manifold stops and does not start again.
     mutating func workerRequestsBounce(_ id: ManifoldID, _ reason: String) {
         if self.state == .running, self.nodes[id].isRunning {
             let delay = self.delayAfterBounce(id)

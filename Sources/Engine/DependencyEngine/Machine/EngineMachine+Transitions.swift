@@ -52,13 +52,13 @@ extension EngineMachine {
     /// when its inputs are ready. `requestStop` moves it from `running` to `stopping` when an input stops or changes.
     mutating func transition(_ id: ManifoldID, on trigger: Trigger) {
         switch (self.nodes[id].state, trigger) {
-        // The worker has asked for more time.
+        // A time limit has passed, but the worker has asked for more time. Set the timer again.
         case (.running(.started), .timeout) where self.extraTime(id) > .zero:
             self.setStateTimer(id, after: self.extraTime(id))
         case (.stopping(_, let stop), .timeout) where stop.progress == .requested && self.extraTime(id) > .zero:
             self.setStateTimer(id, after: self.extraTime(id))
 
-        // To `running`, or to its next phase
+        // Transitions to `running`, or to the next phase of `running`.
         case (.down, .timeout): self.endBackoff(id)
         case (.running(.starting), .worker(.started)): self.startReturned(id, isStandby: false)
         case (.running(.starting), .worker(.standby)): self.startReturned(id, isStandby: true)
@@ -69,7 +69,7 @@ extension EngineMachine {
             self.nodes[id].state = .running(.started(waitingFor: text))
         case (.running(.started), .worker(.ready)): self.becomeReady(id)
 
-        // To `stopping`, or to its next step
+        // Transitions to `stopping`, or to the next step of the stop.
         case (.running(.starting), .timeout): self.failSlowStart(id)
         case (.running(.started(let what)), .timeout): self.failNotReady(id, waitingFor: what)
         case (_, .worker(.hasFailed(let failure))) where failure.isNormalInShutdown && self.state != .running:
@@ -84,10 +84,10 @@ extension EngineMachine {
         case (.stopping(_, let stop), .timeout) where stop.progress == .requested: self.cancelSlowStop(id)
         case (.stopping, .worker(.lostPermit)): self.cancelAfterLoss(id)
 
-        // To `down`
+        // Transitions to `down`.
         case (_, .worker(.failed(let failure))) where failure.isNormalInShutdown && self.state != .running:
             self.transition(id, on: .worker(.ended))
-        // This happens only during a shutdown. Before that, `WorkerHandle` reports the return as a failure.
+        // A worker has returned without a request to stop. This message arrives only during a shutdown, because at other times, `WorkerHandle` reports such a return as a failure.
         case (.running, .worker(.ended)):
             self.requestStop(id, .shutdown)
             self.transition(id, on: trigger)
@@ -96,8 +96,7 @@ extension EngineMachine {
         case (.stopping(_, let stop), .worker(.failed(let failure))): self.endedAfterStop(id, stop, failure)
         case (.stopping, .timeout): self.abandon(id)
 
-        // Requests change whether the manifold may start. All except `resume` also move it from `running` to
-        // `stopping`.
+        // An operator's request changes whether the manifold may start. `bounce` and `park` also move a running manifold to `stopping`.
         case (_, .request(.bounce)): self.bounce(id)
         case (_, .request(.park)): self.park(id)
         case (_, .request(.resume)): self.resumeWithInputs(id)

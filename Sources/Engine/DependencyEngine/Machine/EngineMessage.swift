@@ -21,13 +21,13 @@ package enum EngineMessage: Sendable {
 
 /// What a start function or a worker reports to the engine.
 package enum WorkerMessage: Sendable {
-    /// The start function returned a worker, or a standby has ended. The output is nil if the worker is not ready yet.
+    /// The start function returned a worker, or a `StandbyWorker` has finished waiting. The output is nil if the worker is not ready yet.
     case started(output: (any Output)?)
     case ready(output: (any Output)?)
     /// The start function returned a worker that begins as a standby; see `StandbyWorker`.
     case standby
     case finishedDraining
-    /// A permit that covers the worker is lost, so the engine must cancel the worker now.
+    /// The lease that the worker works under is lost (see `Permit`), so the engine must cancel the worker now.
     case lostPermit
     /// The worker returned after the request to drain or to stop.
     case ended
@@ -46,9 +46,9 @@ package enum WorkerMessage: Sendable {
     /// Something is wrong with the worker, but it continues to run. The text continues a sentence that begins with the
     /// name of the manifold.
     indirect case warns(String)
-    /// See `WorkerContext.extendTimeLimit(by:)`.
+    /// The worker asks for this much time from now to become ready or to stop; see `WorkerContext.extendTimeLimit(by:)`.
     indirect case needsTime(Duration)
-    /// See `WorkerContext.expectHeartbeats(within:)`.
+    /// The worker sets the longest time between two of its heartbeats; see `WorkerContext.expectHeartbeats(within:)`.
     indirect case heartbeatLimit(Duration)
     /// The worker has failed, but continues until it is asked to stop.
     indirect case hasFailed(MachineFailure)
@@ -77,17 +77,17 @@ package struct MachineFailure: Sendable {
     package var message: String
     /// The shortest delay before the next attempt to start. Only errors of the kind `failed` use this.
     package var retryAfter: Duration?
-    /// How long the worker was already stuck. This time does not count for `RestartPolicy.healthyAfter`.
+    /// If a liveness check has failed, how long the worker was stuck before that. This time does not count as healthy for `RestartPolicy.healthyAfter`.
     package var stuckFor: Duration?
     /// The original error. If it is fatal for the engine, `EngineError.fatal` contains it.
     var cause: (any Error)?
 
-    /// See `ExitError`.
+    /// Whether this failure counts as a clean stop if the engine is shutting down; see `ExitError`.
     var isNormalInShutdown = false
-    /// See `ExitError`.
+    /// Whether a program has exited after successful work, and should restart after the shortest delay; see `ExitError`.
     var isEndOfBatch = false
 
-    /// False if the worker has only asked for something, for example a restart.
+    /// Whether something went wrong. False if the worker has only asked to be restarted or parked.
     var isError: Bool { [.failed, .fatal].contains(self.kind) || self.kind == .parked && self.cause != nil }
 
     package init(kind: Kind, message: String, retryAfter: Duration? = nil, stuckFor: Duration? = nil) {
@@ -98,7 +98,7 @@ package struct MachineFailure: Sendable {
     }
 }
 
-/// The end of a worker or of its external program, which is not always a failure.
+/// An error that reports that a worker or its external program has ended by itself. Its properties tell the engine when this end is not a failure.
 package protocol ExitError: Error {
     /// Whether this end counts as a clean stop if the engine is shutting down.
     var isNormalInShutdown: Bool { get }
@@ -154,8 +154,7 @@ package enum MachineAction: Sendable {
     case abandon(ManifoldID)
     /// Remove the references to a worker or start function that has ended, so that its memory is released.
     case ended(ManifoldID)
-    /// The manifold was removed, or stays down until a request. The engine must check whether this blocks a call of
-    /// `Engine.ready`.
+    /// The manifold was removed or parked, so it cannot become ready by itself. The engine must check whether a waiting call of `Engine.ready` now has to throw an error.
     case obstacle(ManifoldID)
     case event(MachineEvent)
     indirect case finished(MachineOutcome)

@@ -9,10 +9,9 @@ package struct MachineNode: Sendable {
     package struct Input: Sendable {
         @Counted package var provider: ManifoldID
         package var kind: InputKind
-        /// See `InputEdge.isAfter`.
+        /// Whether the input is required only at the start; see `Resource.after`.
         package var isAfter = false
-        /// Whether the latest attempt to become ready has waited for this deferred input, and the provider has not been
-        /// ready since.
+        /// Whether the worker has waited for this deferred input during its latest start, in `Deferred.value(timeout:)`. Becomes false when the provider is ready.
         var isAwaited = false
         /// The resource group that this input comes from, as an index in `EngineMachine.groups`. Nil if the manifold
         /// needs `provider` by its name.
@@ -54,7 +53,7 @@ package struct MachineNode: Sendable {
         /// The restart delay has not passed yet. If `isFixed` is true, it does not end early when an input becomes
         /// ready.
         case backingOff(until: Duration, isFixed: Bool)
-        /// The reason of a `Verdict.park`.
+        /// The worker has parked itself with `Verdict.park`. The text is its reason.
         case parkedByVerdict(String)
         case failedTooOften
         case parkedOnRequest
@@ -70,7 +69,7 @@ package struct MachineNode: Sendable {
         }
 
         let reason: StopReason
-        /// Whether the stop ignores `StopOrder`. It still waits for the workers that have received the output.
+        /// Whether the stop skips the `StopOrder`, and so does not wait for workers that only have a `Deferred` handle. It still waits for the workers that have received the output directly.
         var isUrgent: Bool
         var progress = Progress.waitingForDependents
         /// Why the manifold must not restart after its worker has ended. Nil if it may restart.
@@ -105,13 +104,12 @@ package struct MachineNode: Sendable {
     var borrowerCount = 0
     /// Whether the manifold is removed or replaced as soon as its worker has ended.
     var isBeingRemoved = false
-    /// Whether the manifold itself was parked on request. It then stays parked when the park of its prefix ends.
+    /// Whether the manifold was parked individually, and not only through its prefix. If so, it stays parked when the prefix is resumed.
     var hasOwnPark = false
     /// True if the latest worker had to stop because it used the output of a group member that has stopped. Other
     /// members may stop soon too, so the engine waits for the settle window before the next start.
     var hasLostMember = false
-    /// Whether the settle window has passed, and `settleTimer` now limits the wait for group members that are
-    /// restarting.
+    /// Whether the start is delayed beyond the settle window, because members of a needed group are restarting. `settleTimer` then limits this longer delay.
     var waitsForMembers = false
     /// When the latest start or stop began.
     var changeBegan = Duration.zero
@@ -121,9 +119,9 @@ package struct MachineNode: Sendable {
     var delayingInput = 0
     /// Whether the worker is a standby that still waits, for example for a lease; see `StandbyWorker`.
     var isStandby = false
-    /// What the worker waits for while it is off on purpose; see `WorkerContext.waits(for:onPurpose:)`.
+    /// What the worker waits for, if it has reported that it is a standby and is not meant to be ready now. Nil otherwise. See `WorkerContext.waits(for:onPurpose:)`.
     var offReason: String?
-    /// Until when the worker has asked for more time to become ready or to stop.
+    /// The later deadline that the worker has requested for becoming ready or for stopping; see `WorkerContext.extendTimeLimit(by:)`.
     var extendedUntil = Duration.zero
 
     /// How often a manifold with this name was started. This number also identifies the latest worker.

@@ -4,11 +4,11 @@ struct ReadyWaits {
     enum Outcome: Equatable {
         case ready
         case unknown(String)
-        /// The manifold with this name can become ready only after a request that concerns `obstacle`.
+        /// The manifold with this name cannot become ready until the manifold `obstacle` is resumed or installed.
         case blocked(String, obstacle: ManifoldID)
     }
 
-    /// `missing` contains the names that have not become ready since the last check of all `names`.
+    /// The pending calls by their ids. `names` contains all manifolds that a call waits for. `missing` contains those that were not ready at the last full check, and have not become ready since.
     private var waits: [UInt64: (names: [String], missing: Set<String>)] = [:]
     private var waitsByName: [String: Set<UInt64>] = [:]
 
@@ -63,7 +63,7 @@ struct ReadyWaits {
         for wait in self.waitsByName[name] ?? [] {
             self.waits[wait]?.missing.remove(name)
             guard self.waits[wait]?.missing.isEmpty == true, let names = self.waits[wait]?.names else { continue }
-            // Some of the manifolds may have stopped in the meantime.
+            // Check all names again, because a manifold that was ready earlier may have stopped in the meantime.
             let missing = names.filter { !machine.isReady($0) }
             self.waits[wait]?.missing = Set(missing)
             if missing.isEmpty { ended.append(wait) }

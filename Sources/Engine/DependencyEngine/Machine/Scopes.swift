@@ -1,11 +1,11 @@
-/// One use of `Graph.init(prefix:fileID:line:_:)`.
+/// Describes one block `Graph(prefix:) { ... }`, which declares manifolds under a common name prefix.
 struct PrefixBlock: Sendable {
     /// The full prefix, such as `tenants/north`.
     let prefix: String
     /// The prefix of the block that contains this one. Nil if there is none, even if `prefix` has a slash.
     var container: String?
     let site: String
-    /// See `Manifold.origin`.
+    /// The file name of the plugin that declares the block, or nil if it was compiled into the program.
     var origin: String?
 }
 
@@ -19,7 +19,7 @@ enum ScopeOwner: Sendable {
     case runTime
 }
 
-/// What a prefix has declared. This stays the same if single workers are removed.
+/// The names that a block `Graph(prefix:) { ... }` has declared. The engine uses them to resolve the names of inputs. They stay the same if individual manifolds of the block are uninstalled.
 struct ScopeDeclaration: Sendable {
     let block: PrefixBlock
     let owner: ScopeOwner
@@ -49,15 +49,14 @@ struct ScopeDeclaration: Sendable {
 }
 
 extension Manifold {
-    /// Returns a copy whose inputs and groups have the full names of the nearest scopes that declare them.
+    /// Returns a copy in which the names of inputs and groups include their prefixes. Each name gets the prefix of the nearest enclosing block that declares it. A name that no enclosing block declares stays unchanged.
     func resolved(in declaration: (_ prefix: String) -> ScopeDeclaration?) -> Manifold {
         guard let prefix = self.prefix else { return self }
         var (scopes, next) = ([ScopeDeclaration](), Optional(prefix))
         while let current = next {
             let scope = declaration(current)
             if let scope { scopes.append(scope) }
-            // After a nested block, search the block that contains it. So if one block contains both `acme` and
-            // `acme/eu`, the inputs in `acme/eu` do not refer to `acme`.
+            // Continue with the block that encloses this one in the source code, which is not always the parent prefix. For example, if `acme` and `acme/eu` are declared side by side, the inputs in `acme/eu` do not refer to manifolds in `acme`.
             next = scope?.block.container ?? current.parentPrefix
         }
         func fullName(of name: String, isGroup: Bool) -> String {
@@ -118,7 +117,7 @@ struct Scopes: Sendable {
         self.subtree(prefix).flatMap { self.all[$0]?.members ?? [] }.sorted()
     }
 
-    /// The prefix and the nested prefixes of its declaration. Those that were installed separately are left out.
+    /// Returns `prefix`, and the prefixes that were declared inside its block. Prefixes under it that were installed by other calls are left out.
     func declared(with prefix: String) -> Set<String> {
         var prefixes = Set([prefix])
         for nested in self.subtree(prefix) {

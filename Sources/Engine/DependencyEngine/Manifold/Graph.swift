@@ -15,7 +15,7 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
     /// The manifolds in the order in which they are listed. They do not start in this order, but in the order of their
     /// dependencies.
     public internal(set) var manifolds: [Manifold]
-    /// The blocks with a prefix, including empty ones. Each comes after the block that contains it.
+    /// The blocks `Graph(prefix:) { ... }` in this graph, including those without manifolds. Each block comes after the block that contains it.
     var blocks: [PrefixBlock] = []
 
     /// Creates a graph of the listed manifolds. Rethrows the error of the closure.
@@ -26,7 +26,7 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
     /// Creates a graph of an array of manifolds. The default is an empty graph.
     public init(_ manifolds: [Manifold] = []) {
         self.manifolds = manifolds
-        // The manifolds can come from another graph with prefixes.
+        // Recreate the prefix blocks, because the manifolds may have been taken from another graph that has prefixes.
         var seen: Set<String> = []
         for manifold in manifolds {
             for (index, prefix) in manifold.prefixes.enumerated() where seen.insert(prefix).inserted {
@@ -46,9 +46,7 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
 
     /// Creates a scope: a part of a program that can exist many times, such as the workers of one tenant.
     ///
-    /// Each manifold gets the name `prefix/name`. An input refers to the nearest scope that declares its name. A member
-    /// of a group joins that group in the nearest scope in which a manifold needs the group. An engine accepts only one
-    /// declaration of each prefix.
+    /// Each manifold gets the name `prefix/name`. The engine looks for the provider of an input in this scope first, and then in the enclosing scopes. Likewise, a group member joins the group of the nearest scope in which a manifold needs that group. An engine accepts only one declaration of each prefix.
     ///
     /// - Throws: The error of the closure.
     public init(
@@ -102,7 +100,7 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
         return graph
     }
 
-    /// Returns a copy in which `manifold` replaces the manifold of the same name, also in its groups.
+    /// Returns a copy in which `manifold` replaces the manifold of the same name. The new manifold also joins the groups of the old one.
     ///
     /// - Throws: `GraphError.notInGraph` if the graph has no manifold of this name. So a test that misspells the name
     ///   fails, instead of running the real worker.

@@ -17,7 +17,7 @@ extension Manifold {
 
 @available(*, unavailable, message: "add `provides:`, a closure that returns the value, or use a String as the name")
 extension Manifold {
-    /// Reports that `provides:` is missing.
+    /// Makes the compiler report that `provides:` is missing.
     public init<each I: Input, W, Value: Sendable>(
         _: Resource<Value>,
         needs _: repeat each I,
@@ -25,7 +25,7 @@ extension Manifold {
         ready: (@Sendable @concurrent (W) async throws -> Void)? = nil
     ) { fatalError() }
 
-    /// Reports that `provides:` is missing.
+    /// Makes the compiler report that `provides:` is missing.
     public static func service<each I: Input, S: Service, Value: Sendable>(
         _: Resource<Value>,
         needs _: repeat each I,
@@ -36,38 +36,38 @@ extension Manifold {
 
 @available(*, unavailable, message: "add `needs:` with one input for each argument of the closure")
 extension Manifold {
-    /// Reports that `needs:` is missing.
+    /// Makes the compiler report that `needs:` is missing.
     public init<First, each Other, W: Worker>(
         _: String,
         start: @escaping @Sendable @concurrent (First, repeat each Other) async throws -> W
     ) { fatalError() }
 
-    /// Reports that `needs:` is missing.
+    /// Makes the compiler report that `needs:` is missing.
     public init<First, each Other, W: Worker, Value: Sendable>(
         _: Resource<Value>,
         start: @escaping @Sendable @concurrent (First, repeat each Other) async throws -> W,
         provides: @escaping @Sendable (W) -> Value
     ) { fatalError() }
 
-    /// Reports that `needs:` is missing.
+    /// Makes the compiler report that `needs:` is missing.
     public static func job<First, each Other>(
         _: String,
         work: @Sendable @concurrent (First, repeat each Other) async throws -> Void
     ) -> Manifold { fatalError() }
 
-    /// Reports that `needs:` is missing.
+    /// Makes the compiler report that `needs:` is missing.
     public static func service<First, each Other, S: Service>(
         _: String,
         start: @Sendable @concurrent (First, repeat each Other) async throws -> S
     ) -> Manifold { fatalError() }
 
-    /// Reports that `needs:` is missing.
+    /// Makes the compiler report that `needs:` is missing.
     public static func computed<First, each Other, Value>(
         _: Resource<Value>,
         compute: @Sendable @concurrent (First, repeat each Other) async throws -> Value
     ) -> Manifold { fatalError() }
 
-    /// Reports that `needs:` is missing.
+    /// Makes the compiler report that `needs:` is missing.
     public static func scoped<First, Value>(
         _: Resource<Value>,
         body: @Sendable @concurrent (First, Provide<Value>) async throws -> Void
@@ -76,7 +76,7 @@ extension Manifold {
 
 @available(*, unavailable, message: "the closure must have one argument for each input, and then `provide`")
 extension Manifold {
-    /// Reports a closure whose only argument is `provide`.
+    /// Makes the compiler report a closure whose only argument is `provide`.
     public static func scoped<First: Input, each Other: Input, Value>(
         _: Resource<Value>,
         needs _: First,
@@ -90,14 +90,14 @@ extension Manifold {
 
 @available(*, unavailable, message: "list the inputs without brackets, as in `needs: .database, .cache`")
 extension Manifold {
-    /// Reports an array of inputs.
+    /// Makes the compiler report an array of inputs.
     public init<First, Second, each Other, W: Worker>(
         _: String,
         needs _: [any Input],
         start: @escaping @Sendable @concurrent (First, Second, repeat each Other) async throws -> W
     ) { fatalError() }
 
-    /// Reports an array of inputs.
+    /// Makes the compiler report an array of inputs.
     public init<First, Second, each Other, W: Worker, Value: Sendable>(
         _: Resource<Value>,
         needs _: [any Input],
@@ -115,12 +115,12 @@ extension Manifold {
         "`start:` must return a Worker; for other results use .service, .job or .computed, and add `-> ClosureWorker` if it only throws"
 )
 extension Manifold {
-    /// Reports that the start function does not return a `Worker`.
+    /// Makes the compiler report that the start function does not return a `Worker`.
     public init<each I: Input, W>(_: String, needs _: repeat each I, start: @escaping InputClosure<W, repeat each I>) {
         fatalError()
     }
 
-    /// Reports that the start function does not return a `Worker`.
+    /// Makes the compiler report that the start function does not return a `Worker`.
     public init<each I: Input, W, Value: Sendable>(
         _: Resource<Value>,
         needs _: repeat each I,
@@ -131,7 +131,7 @@ extension Manifold {
 
 @available(*, unavailable, message: "return the value of the resource, or use a String as the name of the job")
 extension Manifold {
-    /// Reports that a job does not return the value of its resource.
+    /// Makes the compiler report that a job does not return the value of its resource.
     public static func job<each I: Input, Result, Value: Sendable>(
         _: Resource<Value>,
         needs _: repeat each I,
@@ -146,7 +146,7 @@ extension Manifold {
 
 @available(*, unavailable, message: "write the closure's arguments in the same order as the inputs in `needs:`")
 extension Manifold {
-    /// Reports two arguments in the wrong order.
+    /// Makes the compiler report two arguments in the wrong order.
     @_disfavoredOverload
     public init<A: Input, B: Input, W: Worker>(
         _: String,
@@ -157,7 +157,7 @@ extension Manifold {
         fatalError()
     }
 
-    /// Reports two arguments in the wrong order.
+    /// Makes the compiler report two arguments in the wrong order.
     @_disfavoredOverload
     public init<A: Input, B: Input, W: Worker, Value: Sendable>(
         _: Resource<Value>,
@@ -176,8 +176,8 @@ extension Manifold {
     message: "collect the group with Manifold.computed, and use this input of the computed resource"
 )
 extension GroupInput {
-    /// Reports that a group has no deferred input.
+    /// Makes the compiler report that a group has no deferred input.
     public var deferred: DeferredInput<[Value]> { fatalError() }
-    /// Reports that a group has no optional input.
+    /// Makes the compiler report that a group has no optional input.
     public var optional: OptionalInput<[Value]> { fatalError() }
 }

@@ -14,7 +14,7 @@ public struct Manifold: Sendable {
         let probe: (@Sendable @concurrent () async throws -> Void)?
         /// Asks the worker for details about itself. Nil if the worker is not a `ReportingWorker`.
         let report: (@Sendable @concurrent () async -> [String: String])?
-        /// See `StandbyWorker`.
+        /// Whether the worker first waits for something such as a lease, without a time limit; see `StandbyWorker`.
         let isStandby: Bool
 
         init(
@@ -32,11 +32,11 @@ public struct Manifold: Sendable {
         }
     }
 
-    /// What the worker of a declaration can do. This determines which options make sense.
+    /// The kind of declaration, such as a worker or a job. It determines which readiness and liveness options are valid.
     package enum Form: Sendable {
         /// The user's code keeps running, and has a `WorkerContext`.
         case worker
-        /// None of the user's code runs after the start, except a probe.
+        /// The manifold only provides a value, as with `computed`. After the start, none of the user's code runs except the `ready:` closure.
         case value
         /// The manifold is ready when its work is done. It then no longer uses its inputs, and stays ready if they
         /// restart.
@@ -47,8 +47,7 @@ public struct Manifold: Sendable {
 
     /// The manifold's name, which is also the name of the resource that it provides.
     public internal(set) var name: String
-    /// The full prefixes of the blocks that contain the manifold, from the outermost to the innermost; see
-    /// `PrefixBlock`.
+    /// The prefixes of the blocks `Graph(prefix:) { ... }` that contain the manifold, outermost first, such as `tenants` and `tenants/north`.
     var prefixes: [String] = []
     /// Where the manifold was declared, as `Module/File.swift:line`.
     package var site: String
@@ -80,14 +79,13 @@ public struct Manifold: Sendable {
     /// Whether a graceful shutdown stops this manifold and its users before it asks any other worker to drain. This
     /// includes users with a deferred input.
     package var stopsFirst = false
-    /// Whether the manifold is installed as parked, until it or a manifold that requires it is resumed.
+    /// Whether the manifold stays parked after its installation. It starts only when an operator resumes it, or resumes a manifold that requires it.
     package var startsOnRequest = false
     /// Whether this is a job that runs once for each request, and is not repeated after a failure or a reload.
     package var isManualJob = false
-    /// Whether `site` is a line of a data file. A reload then ignores it, because the settings contain the whole
-    /// declaration.
+    /// Whether the manifold was declared in a file such as `holdfast.yaml`, and not in Swift. A reload then does not restart the worker just because `site` has changed, since `settings` contains the whole declaration.
     package var isFromFile = false
-    /// If this is set, the manifold is installed as parked.
+    /// The reason to install the manifold as parked, such as a quarantine. Nil if the manifold may start.
     package var parkReason: String?
 
     /// Returns a copy that an agent may quarantine: if the worker keeps crashing the process, the agent parks it. The
@@ -182,7 +180,7 @@ public struct Manifold: Sendable {
 /// members.
 package struct GroupEdge: Sendable {
     package var group: String
-    /// The name of the group without the prefix of its scope.
+    /// The name of the group as it was written in the declaration, before the engine added a prefix.
     let declaredName: String
     /// The type that the manifold expects for the values of all members. `Engine.install` throws an error if two
     /// manifolds use the group with different types.
@@ -217,7 +215,7 @@ extension Manifold {
         return self.liveness?.problem
     }
 
-    /// The part of `name` before the declared name.
+    /// The prefix of the innermost block that contains the manifold, such as `tenants/north` for `tenants/north/mailer`. Nil outside such blocks.
     var prefix: String? { self.prefixes.last }
 
     package var isJob: Bool { self.form == .job }

@@ -1,17 +1,15 @@
 /// The settings of an agent or a plugin, or a section of them. Give each property a default value.
 ///
-/// A section in a list, a dictionary or an optional property must conform too, so that the agent can create its
-/// defaults.
+/// A nested settings type that is used in an array, a dictionary or an optional property must also conform to this protocol, so that the agent can create its default values.
 public protocol AgentSettings: Codable, Equatable, Sendable {
     /// Creates the default values, which apply to all keys that the operator has not set.
     init()
     /// Throws an error if a value is not allowed, usually a `ConfigurationError` that names the key and the allowed
     /// values.
     func validate() throws
-    /// The keys that keep their values until the agent restarts, such as `http` or `http.port`.
+    /// The settings that a reload does not change, such as `http` or `http.port`. Their new values apply only after a restart of the agent.
     static var restartKeys: [String] { get }
-    /// The keys that running workers read through `Setting.current`. If such a key changes, a reload does not warn that
-    /// no worker has it as an input.
+    /// The settings that running workers read through `Setting.current`. Usually, a reload warns if a setting has changed that no worker has as an input. It does not warn about these settings.
     static var liveKeys: [String] { get }
 }
 
@@ -20,7 +18,7 @@ extension AgentSettings {
     public func validate() throws {}
     /// By default, no key needs a restart of the agent.
     public static var restartKeys: [String] { [] }
-    /// By default, there are no live keys.
+    /// By default, no setting is declared as being read through `Setting.current`.
     public static var liveKeys: [String] { [] }
 }
 
@@ -41,7 +39,7 @@ public struct ConfigurationError: ExitStatusError, Hashable, CustomStringConvert
     public init(_ description: String) { self.description = description }
 }
 
-/// What is wrong with a value, as the rest of a sentence that begins with its key.
+/// Describes what is wrong with the value of a setting. The text follows the setting's name in a message, for example "must not be empty".
 package struct SettingProblem: Error {
     package let text: String
 

@@ -2,8 +2,7 @@ import HoldfastUtilities
 
 /// A setting such as a password, which the agent never shows and does not pass on to programs.
 ///
-/// Its description and its encoding are a placeholder. If the secret has six or more characters, the agent also
-/// replaces it in log lines and errors.
+/// Printing or encoding a secret gives the placeholder `<secret>`. If the secret has six or more characters, the agent also replaces its text with this placeholder in log lines and errors.
 public struct Secret: Codable, Hashable, Sendable, CustomStringConvertible, CustomReflectable {
     /// The default for a secret that the operator must set.
     public static let required = Secret("")

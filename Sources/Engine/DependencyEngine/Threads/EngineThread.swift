@@ -7,8 +7,7 @@ import HoldfastUtilities
 final class EngineThread: SerialExecutor {
     static let shared = EngineThread()
 
-    /// The longest time for which the thread sleeps. Its sleep takes longer if the computer is suspended meanwhile.
-    /// With this limit, the timers are late by at most this time.
+    /// The longest time for which the thread sleeps. Time in which the computer is suspended does not count towards a sleep, so timers can be late after a suspension. This limit keeps that delay short.
     private static let longestSleep = Duration.seconds(60)
 
     private enum Work {
@@ -84,7 +83,7 @@ final class EngineThread: SerialExecutor {
                 }
             }
             work.removeAll(keepingCapacity: work.capacity <= 1_024)
-            // A signal that arrives just after the time-out only ends the next sleep early.
+            // If the semaphore is signalled just after this wait has timed out, the next wait returns early. That is harmless.
             if let sleep { self.wakeUp.wait(upTo: sleep) }
         }
     }

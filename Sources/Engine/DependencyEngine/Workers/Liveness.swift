@@ -11,7 +11,7 @@ public enum Liveness: Sendable, Hashable {
     /// The worker must call `WorkerContext.heartbeat()` at least this often, even while it has nothing to do.
     case heartbeat(within: Duration)
 
-    /// How long a worker is stuck before the check fails.
+    /// How long a worker must be stuck until the liveness check fails.
     package var detectionTime: Duration {
         switch self {
         case .probed(let interval, let failures): interval * failures
@@ -75,7 +75,7 @@ extension WorkerHandle {
             let start = await self.engine.livenessStart(of: self) ?? clock.elapsed
             let deadline = max(begin, start, self.tasks.state.withLock { $0.lastHeartbeat }) + limit
             guard clock.elapsed < deadline else { return "it sent no heartbeat for \(limit)" }
-            // Sleep no longer than `limit`. A heartbeat undoes `postponeHeartbeat`, so the deadline can become earlier.
+            // Sleep no longer than `limit`, because the deadline can become earlier: the next heartbeat cancels any extra time that `postponeHeartbeat` has granted.
             try await clock.sleep(until: .init(offset: min(deadline, clock.elapsed + limit)))
         }
     }
@@ -85,7 +85,7 @@ extension WorkerHandle {
     {
         try await ProbeRules.waitUntilStuck(every: interval, failures: failures, clock: self.engine.clock) { limit in
             let isChecked = await self.engine.livenessStart(of: self) != nil
-            // Never wait for the probe, because it may be stuck together with its worker.
+            // Run the probe in its own task and do not await that task, because the probe may be stuck like its worker. The result stays a time-out unless the probe returns within `limit`.
             let error = Locked<(any Error)?>(ProbeTimeout(limit: limit))
             let call = Task(executorPreference: ProbeExecutor(self)) {
                 do {

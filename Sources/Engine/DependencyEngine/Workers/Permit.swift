@@ -4,26 +4,24 @@ package import HoldfastUtilities
 package protocol Permit: Sendable {
     /// The fencing token.
     var token: UInt64 { get }
-    /// Variables that describe the permit to a program.
+    /// The environment variables that describe the permit to a program that runs under it.
     var environment: [String: String] { get }
-    /// When programs must end. These times stay the same if another holder requests the permit, so that workers can
-    /// stop in order.
+    /// The times by which programs under this permit must end. A request by another holder does not move these times, so that the workers have time to stop in dependency order.
     var deadlines: ProgramDeadlines { get }
-    /// Explains why a deadline has passed, or why the permit was requested.
+    /// Explains why the work must end: why a deadline has passed, or why another holder has requested the permit.
     var endReason: String { get }
-    /// Whether the permit was requested or lost.
+    /// Whether the permit is lost, or another holder has requested it.
     var isEnding: Bool { get }
 
     /// Returns a stream with one element now, and another one after each change of `deadlines`.
     func changes() -> AsyncStream<Void>
     /// Waits until another holder requests the permit, or until it is lost. Throws `CancellationError`.
     func untilRequested() async throws
-    /// Waits until the permit is lost. Returns how long Swift code may continue before it is cancelled. Throws
-    /// `CancellationError`.
+    /// Waits until the permit is lost. Returns how much longer the workers under the permit may run before the engine cancels them. Throws `CancellationError` if the task is cancelled.
     func untilLost() async throws -> Duration
     /// Moves the deadlines, so that all programs end within a second and no others start.
     func stopPrograms()
-    /// Ends the right, even in a cancelled task.
+    /// Gives up the permit, for example by releasing the lease. This also works in a cancelled task.
     ///
     /// - Parameters:
     ///   - isUnused: whether all work has ended. If not, no other holder may get the permit before its current deadline
@@ -34,7 +32,7 @@ package protocol Permit: Sendable {
 
 /// The permits under which a task runs. They apply to every program that the task starts.
 package struct Permits: Sendable {
-    /// The time that a worker gets for ending a permit, in addition to its stop time.
+    /// The extra time that a stopping worker gets for giving up its permit, for example for releasing its lease.
     package static let longestEnd = Duration.seconds(10)
 
     @TaskLocal package static var current = Permits()
@@ -60,8 +58,7 @@ package struct Permits: Sendable {
         return environment
     }
 
-    /// Records that a program begins, so that each permit ends only after the program. Call this before reading the
-    /// program's first `deadlines`.
+    /// Records that a program is starting under these permits, so that none of them is given up while the program runs. Call this before you first read `deadlines` for the program.
     package func programBegins() { for coverage in self.coverages { coverage.countPrograms(1) } }
 
     /// Call this once for each `programBegins`, when no process of the program is left.

@@ -7,7 +7,7 @@ public struct StopSignal: Sendable {
     /// Whether the worker was asked to end.
     public var isRequested: Bool { self.state.phase == .stopping }
 
-    /// Whether the worker must not begin new work, because it was asked to drain or to end.
+    /// Whether the worker must not begin new work, because it was asked to drain (to finish its current work) or to end.
     package var isDraining: Bool { self.state.phase >= .draining }
 
     /// Whether the worker must end because it has failed, or because an error shuts down the engine.
@@ -66,18 +66,18 @@ struct WorkerTasks: Sendable {
         var probeTask: Task<Void, Never>?
         /// The time of the latest heartbeat on the engine's clock. `postponeHeartbeat` can set a later time.
         var lastHeartbeat = Duration.zero
-        /// See `WorkerContext.expectHeartbeats(within:)`.
+        /// The longest time between two heartbeats, if the worker has set it with `WorkerContext.expectHeartbeats(within:)`.
         var heartbeatLimit: Duration?
         /// The error with which the start function or the worker has ended.
         var error: (any Error)?
-        /// Nil unless the worker runs.
+        /// The worker that the start function has returned. Nil before that, and after the worker has ended.
         var started: Manifold.StartedWorker?
         var hasCalledReady = false
         /// Begins the worker's graceful shutdown. Nil once it was called.
         var shutDown: (@Sendable () -> Void)?
-        /// See `WorkerContext.acceptSignals`.
+        /// Sends a Unix signal to the worker's external program; see `WorkerContext.acceptSignals`.
         var sendSignal: (@Sendable (Int32) -> Bool)?
-        /// See `StopSignal.followsFailure`.
+        /// Whether the worker must end because it has failed, or because an error shuts down the engine.
         var followsFailure = false
         /// The permit that this worker holds; see `WorkerContext.run(under:_:)`.
         var ownCoverage: Coverage?

@@ -11,7 +11,7 @@ final class WorkerHandle: TaskExecutor {
     let manifold: SharedManifold
     let log: WorkerLog
     let engine: Engine
-    /// The permits of other workers that cover this one.
+    /// The permits, such as leases, that this worker works under because its direct or indirect providers hold them.
     let coverages: [Coverage]
     let tasks = WorkerTasks()
     let share = WorkerThreads.Share()
@@ -28,7 +28,7 @@ final class WorkerHandle: TaskExecutor {
         for coverage in coverages { coverage.add(self) }
     }
 
-    /// Records that this worker no longer does anything under the permits that cover it.
+    /// Records that this worker has finished its work, so that the leases that it works under can be released without waiting for it.
     func leaveCoverages() { for coverage in self.coverages { coverage.remove(self) } }
 
     func enqueue(_ job: consuming ExecutorJob) {
@@ -39,8 +39,7 @@ final class WorkerHandle: TaskExecutor {
 
     /// Creates the task that calls the start function and then runs the worker. See `Engine.startLauncher`.
     func createTask() async {
-        // The task inherits these task-local values. Binding them inside the task would enlarge its stack for its whole
-        // life.
+        // Bind the task-local values here, so that the new task inherits them. Binding them inside the task would enlarge the task's stack for as long as the worker runs.
         await withOwnGracefulShutdown { shutDown in
             self.callAtStop(shutDown)
             withLogger(self.log.makeLogger()) { _ in
@@ -56,13 +55,12 @@ final class WorkerHandle: TaskExecutor {
     private func createTask(for started: Manifold.StartedWorker?) {
         let task = Task(executorPreference: self) { await self.run(started) }
         let isCancelled = self.tasks.state.withLock { state -> Bool in
-            // The task of the start function may already have created the second task. Do not replace the second task
-            // with the first.
+            // The task of a cancelled start function may already have created and stored a second task for the worker. Do not overwrite that second task with the first.
             guard state.stage != .ended, state.hasSecondTask == (started != nil) else { return false }
             state.task = task
             return state.isCancelled
         }
-        // The engine has tried to cancel the task before it was stored.
+        // If the engine asked for a cancellation before the task was stored, it had no task to cancel. Cancel the task now.
         if isCancelled { task.cancel() }
     }
 
@@ -205,7 +203,7 @@ final class WorkerHandle: TaskExecutor {
 
     @inline(never)
     private func end(_ error: (any Error)?) {
-        // Tasks that have outlived the worker may still wait for its graceful shutdown.
+        // Begin the graceful shutdown even though the worker has ended, because tasks that it left behind may still wait for that shutdown.
         self.beginGracefulShutdown()
         // The worker's deinitializer must not run while the lock is held.
         let started = self.started
