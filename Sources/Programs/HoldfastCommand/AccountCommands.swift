@@ -36,7 +36,7 @@ struct NewTokenOptions: ParsableArguments {
 
     @OptionGroup var output: OutputOptions
 
-    /// Gives the account a new token, and prints or saves the token.
+    /// Gives the account a new secret token for logging in, and prints or saves that token.
     ///
     /// - Parameter declaration: the account to add, without its token. Nil to replace the token of an existing account.
     /// - Parameter keepOld: how long the replaced token stays valid, in milliseconds.
@@ -76,12 +76,11 @@ struct NewTokenOptions: ParsableArguments {
                 where error.protocolCode == "already exists" && self.tokenFile == nil
                 && (self.save == nil || saved != nil)
             {
-                // The command was repeated. It succeeds if the account matches the options and the saved token.
+                // The account exists already, so assume that the user has repeated the command. Send the saved token instead of a new one. The call then succeeds if the account matches the options and that token.
                 new.token = saved?.token ?? ""
                 answer = try await send(new.token, as: own)
             } catch let error as LeaseClientError where error.code == .unauthorized && self.isName(of: own.account) {
-                // If this command has replaced its own token, the new token may have ended its connection. Repeat the
-                // call with the new token to check that it works.
+                // The command has changed the account with which it is logged in. The cluster may have accepted the new account token and closed the connection that used the old token. To find out, repeat the call with the new token.
                 guard !error.message.hasPrefix("permission denied"),
                     let repeated = try? await send(new.token, as: new)
                 else { throw error }
@@ -120,8 +119,7 @@ struct NewTokenOptions: ParsableArguments {
         var new = configuration
         new.account = String(name.prefix { $0 != ":" })
         if let saved, isRotation || saved.token == new.token {
-            // Keep the saved addresses if needed. The client that uses the file may reach the cluster in another way
-            // than this command, for example through a load balancer.
+            // Keep the controller addresses and the CA certificate of the existing file where needed. The client that uses the file may reach the cluster by another route than this command does, for example through a load balancer.
             let bothTrustCluster = saved.trustsOnlyCluster && new.trustsOnlyCluster
             if isRotation || !bothTrustCluster { new.caCertificate = saved.caCertificate }
             if isRotation {
@@ -139,7 +137,7 @@ struct NewTokenOptions: ParsableArguments {
                 )
             }
         }
-        // A call with a new token has changed the account, even if the client has repeated it after a lost response.
+        // If this command has generated the account token, the account has certainly changed. The response can still say "unchanged", because the client repeats a call whose first response was lost.
         let hasNewToken = self.tokenFile == nil && !new.token.isEmpty && new.token != saved?.token
         let isChanged = hasNewToken || answer.changed != false || self.save != nil && new != saved
         let token = isChanged && self.tokenFile == nil ? new.token : nil
@@ -162,9 +160,7 @@ struct NewTokenOptions: ParsableArguments {
         )
     }
 
-    /// Returns the default model in an existing file, unless that model no longer exists. Throws if the declaration has
-    /// another default model, because the clients that use this file would then claim their leases in another model
-    /// than before.
+    /// Returns the default model of the existing configuration file `saved`, or nil if that model no longer exists. Throws if `declaration` gives the account another default model, because the clients that use the file would then claim their leases in a different model.
     private func keptModel(of saved: ClientConfiguration?, declaration: NewAccount, as own: ClientConfiguration)
         async throws -> String?
     {
@@ -180,7 +176,7 @@ struct NewTokenOptions: ParsableArguments {
         return saved.model
     }
 
-    /// Throws if the file belongs to an agent with the same name in another model.
+    /// Throws if the configuration file `saved` belongs to an agent's account that has the same name but is in another model.
     private func checkModel(of saved: ClientConfiguration, as own: ClientConfiguration) async throws {
         guard !saved.account.hasPrefix("user-") else { return }
         let models = try await call(API.listModels, NoFields(), as: own).models

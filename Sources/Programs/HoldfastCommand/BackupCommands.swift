@@ -86,7 +86,7 @@ struct RecoverCommand: ClusterCommand {
     }
 }
 
-/// A backup that a controller has created for one connection.
+/// A backup that a controller has created, together with the connection through which it can be downloaded.
 private struct RemoteBackup {
     let connection: ControllerConnection
     private let description: CreatedBackup

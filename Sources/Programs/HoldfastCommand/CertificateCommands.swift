@@ -16,7 +16,7 @@ struct CertificatesCommand: AsyncParsableCommand {
     )
 }
 
-/// A response of the `Certificates` facade.
+/// A controller's response to a call of the API group (facade) `Certificates`.
 private struct ControllerCertificates: Decodable {
     struct Certificate: Decodable {
         let sha256: String
@@ -48,7 +48,7 @@ extension ControllerConnection {
 }
 
 extension OutputOptions {
-    /// Prints responses of the `Certificates` facade. Fingerprints are shortened in the text.
+    /// Prints the certificates that the controllers have reported. The text output shortens the fingerprints.
     fileprivate func print(certificates answers: [JSONValue]) throws {
         let rows = try answers.map { answer -> [String] in
             let state: ControllerCertificates = try answer.decoded()
@@ -146,7 +146,7 @@ struct RotateAuthority: ClusterCommand {
         let path = ClientConfiguration.defaultPath ?? ""
         for file in [path, self.caFile ?? path] { try checkWritable(file) }
         let answers = try await withClient { client in
-            // The configuration of the client may not list all controllers.
+            // Ask the cluster for its members, because the client's configuration may not list all controllers.
             let members = try await client.call(API.status, NoFields()).controllers
             var controllers: [ControllerConnection] = []
             for member in members {
@@ -176,7 +176,7 @@ struct RotateAuthority: ClusterCommand {
         return ExitStatus.success
     }
 
-    /// Carries out the steps that are left, and returns the last response of each controller.
+    /// Carries out the remaining steps of replacing the certificate authority, and returns the last response of each controller.
     ///
     /// - Parameter trusted: the certificates in this client's configuration.
     private func rotate(_ controllers: [ControllerConnection], trusting trusted: String) async throws -> [JSONValue] {
@@ -189,13 +189,12 @@ struct RotateAuthority: ClusterCommand {
         let shown = try await callAll("Show")
         let states: [ControllerCertificates] = try shown.map { try $0.decoded() }
         let next = Set(states.map { $0.nextAuthority })
-        // Continue only with an authority that this client has added in an earlier run. An attacker with a stolen token
-        // could have added another authority.
+        // Continue a rotation only if this client's configuration already trusts the new authority, which shows that this client has added it. An attacker with a stolen account token could have added another authority.
         let isPrepared = next.count == 1 && next != [nil] && states[0].trusted == trusted
         guard self.finish else {
             return isPrepared ? shown : try await callAll("TrustAuthority", first.certificates("NewAuthority"))
         }
-        // An earlier run may have failed after the last step was complete on some controllers.
+        // Skip the next step if all controllers already use the new authority. An earlier attempt of this command may have got that far, and then failed.
         let issuers = Set<String?>(states.map { $0.issuer.sha256 })
         if issuers.count > 1 || next.subtracting([nil]) != issuers {
             guard isPrepared else {

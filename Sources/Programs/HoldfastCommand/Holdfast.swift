@@ -42,8 +42,7 @@ struct Holdfast: AsyncParsableCommand {
 enum ExitStatus {
     static let success: Int32 = 0
     static let failure: Int32 = 1
-    /// Another holder has the lease, or `lease check` did not find the expected holder or token, or a wait has timed
-    /// out.
+    /// Another holder has the lease, or `lease check` did not find the expected holder or fencing token, or a wait has timed out.
     static let held: Int32 = 3
     /// The operation was rejected, because the cluster is overloaded or has reached a limit.
     static let refused: Int32 = 4
@@ -51,7 +50,7 @@ enum ExitStatus {
     static let unknown: Int32 = 5
     /// The arguments are invalid (`EX_USAGE`).
     static let usage: Int32 = 64
-    /// The command of `lease run` has failed its probe (`EX_UNAVAILABLE`).
+    /// The command that `lease run` started has failed its health check (`EX_UNAVAILABLE`).
     static let unhealthy: Int32 = 69
     /// The command `lease run` lost its lease (`EX_TEMPFAIL`).
     static let lost: Int32 = 75
@@ -106,7 +105,7 @@ extension OutputOptions {
 /// The file is read again every two seconds, so that long-running commands use new addresses and tokens.
 func withClient<Value: Sendable>(_ body: (LeaseClient) async throws -> Value) async throws -> Value {
     let client = try LeaseClient(.loadFromEnvironment())
-    // Slow DNS must not use up the time limit of the first call.
+    // Resolve the controllers' host names first, so that slow DNS does not use up the time limit of the first call.
     await client.waitForNames()
     let updates = Task { try await client.followConfigurationFile(clock: .continuous) }
     defer { updates.cancel() }
@@ -118,8 +117,7 @@ func withClient<Value: Sendable>(_ body: (LeaseClient) async throws -> Value) as
 
 /// Closes the client, but does not wait for a slow or unreachable controller to confirm it.
 ///
-/// A script counts the time of a grant from the end of the command. A wait longer than the holder's safety margin of
-/// 250 ms could let it work after its lease has expired.
+/// A script that has claimed a lease counts the remaining time from the moment at which this command exits. If closing took longer than the safety margin of 250 ms, the script could still be working after its lease has expired.
 private func closeQuickly(_ client: LeaseClient) async {
     let timeLimit = Task { try? await Task.sleep(for: .milliseconds(50)) }
     Task {

@@ -143,8 +143,7 @@ struct SlotsOption: ParsableArguments {
     @Option(help: "How many holders the lease can have at once, from 1 to 64. Use the same number in all commands.")
     var slots = 1
 
-    /// Returns the slot that `holder` holds. If there is none, returns the first slot, so that the operation reports
-    /// that the holder does not have it.
+    /// For a lease with several slots, returns the slot that `holder` holds. If `holder` holds none, returns the first slot, so that the caller's operation fails with the usual result for a lease that is not held.
     func lease(_ lease: Lease, holder: String?, instance: String?, _ client: LeaseClient) async throws -> Lease {
         guard self.slots != 1 else { return lease }
         guard let holder else { throw LeaseClientError(.notValid, "--slots requires --holder") }
@@ -171,7 +170,7 @@ struct RetryOptions: ParsableArguments {
 
 // MARK: Operations
 
-// Each command states its name, because deriving the names from the types slows down every start.
+// Each command sets `commandName` explicitly. Otherwise, ArgumentParser would derive the names from the types, which slows down every start of the program.
 
 struct Claim: ClusterCommand {
     static let configuration = CommandConfiguration(
@@ -243,7 +242,7 @@ struct Claim: ClusterCommand {
             self.slots.slots == 1
             ? try await client.claim(request, timeout: LeaseClient.defaultTimeout)
             : try await client.claim(request, slots: self.slots.slots)
-        // The user needs the name to repeat the claim.
+        // If the outcome is unknown, print the holder's name, because the user needs it to repeat the claim.
         if result.outcome == .unknown { result.holder = request.holder }
         return result
     }
@@ -328,8 +327,7 @@ struct Revoke: ClusterCommand {
         return try self.options.print(result, done: "revoked")
     }
 
-    /// Revokes the lease if its holder has the given name, whatever its instance is. Only an operator may do this.
-    /// Other accounts must name the instance.
+    /// Revokes the lease if its holder has the given name, whichever instance (process) of that holder has claimed it. Only an operator may do this. Other accounts must name the instance.
     private func revokeByName(_ client: LeaseClient) async throws -> LeaseResult? {
         guard self.holder != nil, self.instance == nil else { return nil }
         let requests = try self.options.lease.slots(self.slots.slots).map {

@@ -19,8 +19,7 @@ struct Watch: ClusterCommand {
             """
     )
 
-    /// The cursor of all lines of the current state except the last one. A watch that continues there reports a gap,
-    /// and prints the whole state again.
+    /// The cursor that is printed with each line of the initial list of leases, except the last line. If a user resumes a watch from this cursor, the list was incomplete, so the watch reports a gap and prints the whole list again.
     private static let incompleteState = WatchQuery.beginning
 
     @Argument(help: "The name of one lease. (default: all leases)")
@@ -54,8 +53,7 @@ struct Watch: ClusterCommand {
                 prefix: self.name ?? self.prefix,
                 after: self.after
             )
-            // The tokens in the printed state. They are needed because the first changes from the cluster can be older
-            // than that state.
+            // The fencing token of each lease in the printed list. The first changes that the cluster sends can be older than that list, and these tokens let the watch recognize such changes.
             var printed: [Lease: UInt64] = [:]
             if query.after == nil { (query.after, printed) = try await self.printState(self.state(client)) }
             while true {

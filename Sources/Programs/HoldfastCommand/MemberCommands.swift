@@ -172,11 +172,11 @@ struct CanStop: ClusterCommand {
             let start = Uptime.sinceBoot()
             let statuses = await client.controllerStatuses()
             if !statuses.contains(where: \.isReachable) {
-                // Fail at once if the token or the certificate is wrong.
+                // Fail at once if the account token or the certificate is wrong.
                 do { _ = try await client.connection() } catch let error as LeaseClientError where error.isTransient {}
             }
             if let conflict = statuses.clusterConflict { throw CommandError(conflict) }
-            // The controllers of a new cluster join one by one.
+            // The controllers of a new cluster join one by one, so some of the configured controllers may not be members yet.
             let missing = statuses.missingFounders(of: client.configuration.controllers)
             // Look the name up each time, because a controller gets a new id when it replaces its disk.
             let canLookUp = missing == nil && statuses.contains(where: \.isReachable)
@@ -207,7 +207,7 @@ extension LeaseClient {
         let deadline = max(deadline, .now + .seconds(10))
         while true {
             if let leader = await self.controllerStatuses().leader { return leader }
-            // This throws the reason if no controller accepts the client.
+            // If no controller accepts the client, this call throws an error that says why.
             _ = try await self.connection()
             guard .now < deadline else {
                 throw CommandError(
@@ -223,15 +223,14 @@ extension LeaseClient {
     fileprivate func controllerID(_ name: String) async throws -> UInt64 {
         try await self.waitForLeader()
         let statuses = await self.controllerStatuses()
-        // Each cluster has its own ids, so even a number is ambiguous.
+        // If the addresses belong to several clusters, fail even for a numeric id, because each cluster has its own ids.
         if let conflict = statuses.clusterConflict { throw CommandError(conflict) }
         return try UInt64(name) ?? statuses.member(name).id
     }
 
     fileprivate static let memberChangeTimeout = Duration.seconds(20)
 
-    /// Calls a method of the `Members` facade. Repeats the call for up to `memberChangeTimeout` while it certainly had
-    /// no effect.
+    /// Calls a method of the API group (facade) `Members`. If the call fails and certainly had no effect, repeats it for up to `memberChangeTimeout`.
     @discardableResult
     fileprivate func callLeader<Parameters, Response>(
         _ method: APIMethod<Parameters, Response>,

@@ -6,12 +6,12 @@ import HoldfastUtilities
 /// The main function of `holdfast-agent`.
 @MainActor package func runHoldfastAgent() async { await HoldfastAgent.main() }
 
-/// Runs the programs of a stack. `docs/agents/holdfast-agent.md` is the guide.
+/// The agent `holdfast-agent`. It runs a stack, which is a set of external programs declared in YAML files. `docs/agents/holdfast-agent.md` is the guide.
 struct HoldfastAgent: StackAgent {
     static let name = "holdfast-agent"
     static let version = programVersion
     static let pluginDirectory: String? = "/etc/holdfast-agent"
-    /// This agent has no essential workers of its own. Only those from plugins can be essential.
+    /// This agent has no workers of its own that its health depends on. Only workers from plugins can be essential.
     static let essentialWorkers: [String]? = []
 
     static func graph(_ settings: Setting<NoSettings>) -> Graph { Graph.programLeases }

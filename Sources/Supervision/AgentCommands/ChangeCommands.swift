@@ -3,8 +3,7 @@ import HoldfastAPIMessages
 import HoldfastCommandLineSupport
 import HoldfastJSON
 
-/// A command that starts or stops workers. In `holdfast`, these commands are in the group `engine`. In
-/// `holdfast-agent`, they have everyday names.
+/// A command that starts or stops workers. `holdfast` offers these commands as `engine bounce`, `engine park` and `engine resume`. `holdfast-agent` calls them `restart`, `stop` and `start`.
 protocol ChangeCommand: AsyncParsableCommand {
     associatedtype Address: EngineAddress
 
@@ -81,7 +80,7 @@ extension ChangeCommand {
 }
 
 extension EngineMethod {
-    /// What a command prints after the worker's name if it does not wait.
+    /// The text that a command prints after the worker's name if the command does not wait for the outcome.
     fileprivate func confirmation(runsStack: Bool) -> String {
         guard runsStack else { return [.bounce: "is being bounced", .park: "is parked"][self] ?? "is resumed" }
         return [.bounce: "is restarting", .park: "is stopping"][self] ?? "is starting"

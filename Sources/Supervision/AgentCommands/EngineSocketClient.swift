@@ -7,8 +7,7 @@ import NIOPosix
 
 /// Calls a method of an agent's engine through the Unix socket at `path`, and returns the JSON text of the result.
 ///
-/// Throws an error with a message for the user if the call fails or takes more than ten seconds. A stop of the whole
-/// stack has no time limit. With an `owner`, it also throws if the agent runs as another user.
+/// Throws an error with a message for the user if the call fails or takes more than ten seconds. Only the request to stop all programs has no time limit. If `owner` is set, this function also throws if the agent runs as any other user.
 package func callEngine(at path: String, owner: UInt32? = nil, _ method: String, _ parameters: [String: String])
     async throws -> [UInt8]
 {
@@ -31,7 +30,7 @@ package func callEngine(at path: String, owner: UInt32? = nil, _ method: String,
     var response = ByteBuffer()
     try await channel.executeThenClose { inbound, outbound in
         if let owner, let socket = channel.channel as? any SocketOptionProvider {
-            // These are the process, the user and the group; see unix(7).
+            // The three values are the process id, the user id and the group id of the agent; see unix(7).
             let peer: (UInt32, UInt32, UInt32) = try await socket.unsafeGetSocketOption(
                 level: .socket,
                 name: .init(rawValue: SO_PEERCRED)

@@ -68,7 +68,7 @@ struct WorkerProgress: Decodable {
         }
     }
 
-    /// Returns nil while the outcome is not known yet.
+    /// Returns whether a change to this worker has succeeded or failed, or nil while that is not known yet.
     func outcome(of name: String, mustStop: Bool) -> Outcome? {
         func outcome(_ succeeded: Bool, _ text: String) -> Outcome {
             Outcome(succeeded: succeeded, text: "\(name) \(text)")
@@ -84,8 +84,7 @@ struct WorkerProgress: Decodable {
         guard self.state == "running" else { return outcome(false, "does not run, because the agent is stopping") }
         switch worker.state {
         case "ready" where worker.label == "done": return outcome(true, "is done")
-        // A program must stay ready for a second. Without a probe, it is ready for a moment even if it fails at each
-        // start.
+        // Report success only when a program has been ready for a second. A program without a health check counts as ready once it starts, even if it then always fails at once.
         case "ready":
             return worker.details?["pid"] != nil && worker.readyForMilliseconds ?? 0 < 1_000
                 ? nil : outcome(true, "is ready")

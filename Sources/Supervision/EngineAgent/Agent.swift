@@ -14,16 +14,15 @@ public protocol Agent: SendableMetatype {
     /// The type of the settings.
     associatedtype Settings: AgentSettings = NoSettings
 
-    /// The name in the journal, and of the unit and its directories.
+    /// The agent's name. It is used in the journal, and for the systemd unit and its directories.
     static var name: String { get }
     /// The text for `--version` and the log.
     static var version: String { get }
-    /// The workers that must be ready before the agent is ready and healthy. Nil means all workers that are neither
-    /// under a prefix nor quarantinable.
+    /// The workers that must be ready before the agent is ready and healthy. Nil means all workers, except those with a prefix in their name (`PREFIX/NAME`) and those marked with `Manifold.quarantinable()`.
     static var essentialWorkers: [String]? { get }
     /// The plugins that are part of this program.
     static var plugins: [LinkedPlugin] { get }
-    /// The directory of the files that declare programs, if there is no option `--plugins`.
+    /// The directory with the files that declare external programs. The option `--plugins` overrides it.
     static var pluginDirectory: String? { get }
     /// The time limits of the engine.
     static var engineConfiguration: EngineConfiguration { get }
@@ -43,7 +42,9 @@ public protocol Agent: SendableMetatype {
     /// - Throws: Any error that prevents the creation of the factory. The agent then ends.
     static func metricsFactory(standard: any MetricsFactory) throws -> any MetricsFactory
 
-    /// Declares the workers. Each reload calls this again, and compares the new graph with the previous graph.
+    /// Declares the workers. The agent calls this again whenever it reloads its settings, and compares the new graph with the previous one.
+    ///
+    /// - Throws: Any error that prevents the declaration of the workers. The start or the reload of the agent then fails.
     @GraphBuilder static func graph(_ settings: Setting<Settings>) throws -> Graph
 }
 
@@ -52,9 +53,9 @@ extension Agent {
     public static var name: String { "\(Self.self)".lowercased() }
     /// The default is `0.0.0`.
     public static var version: String { "0.0.0" }
-    /// The default is nil, which means all workers that are neither under a prefix nor quarantinable.
+    /// The default is nil. It means all workers, except those with a prefix in their name (`PREFIX/NAME`) and those marked with `Manifold.quarantinable()`.
     public static var essentialWorkers: [String]? { nil }
-    /// By default, the agent has no such directory.
+    /// By default, the agent has no plugin directory.
     public static var pluginDirectory: String? { nil }
     /// By default, the agent has no linked plugins.
     public static var plugins: [LinkedPlugin] { [] }
@@ -67,7 +68,7 @@ extension Agent {
     /// Returns `standard`.
     public static func metricsFactory(standard: any MetricsFactory) -> any MetricsFactory { standard }
 
-    /// Runs the command in the program's arguments.
+    /// Parses the command line, and runs the selected command.
     @MainActor public static func main() async {
         AgentProcess.silenceDispatch()
         AgentCommand<Self>.exitIfSubcommandIsUnknown()
@@ -75,7 +76,7 @@ extension Agent {
     }
 }
 
-/// A plugin that is compiled into an agent. Its workers can be quarantined, and reports name it as their origin.
+/// A plugin that is compiled into an agent. The agent quarantines (keeps stopped) any of its workers that repeatedly crash the process. Reports name the plugin as the origin of these workers.
 public struct LinkedPlugin: Sendable {
     let name: String
     let type: any EnginePlugin.Type

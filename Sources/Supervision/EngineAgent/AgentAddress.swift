@@ -24,7 +24,7 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
 
     static var waitsForOutcomes: Bool { true }
 
-    /// Reserves the socket for this process, and returns its path.
+    /// Locks the agent's control socket, so that no second agent can use it, and returns its path.
     ///
     /// - Parameter selection: the programs that the user wants to run.
     func lock(_ location: StackLocation?, selection: [String]) async throws -> String {
@@ -40,8 +40,7 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
         }
         let start = selection.isEmpty ? "" : "run 'start \(selection.joined(separator: " "))' in that stack, or "
         let remedy = folder == nil ? nil : "\(start)stop that agent first"
-        // Do not start by mistake while a service runs the same workers. The service's directory exists only while the
-        // service runs.
+        // If a systemd service already runs the same workers, try to take that service's lock, so that this second agent fails to start. The directory with the lock file exists only while the service runs.
         if self.socket == nil, let other = folder == nil ? sockets.service : await sockets.runningAgent(stack: folder),
             access("\(other).lock", W_OK) == 0
         {
@@ -75,10 +74,9 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
         )
     }
 
-    /// Returns the socket of the nearest stack, or else of the service. Prints to standard error which of them was
-    /// chosen.
+    /// Returns the socket of the agent that runs the programs declared in the current folder or the nearest folder above it. If there is no such folder, returns the socket of the systemd service. Prints the choice to standard error.
     ///
-    /// The owner is set if the agent must belong to another user.
+    /// `owner` is set if the socket was found among those of another user. The agent must then run as that user.
     private static func findAgent() async throws -> (path: String, owner: uid_t?)? {
         let folder = Program.nearestStack
         func announce(_ folder: String?, _ owner: String = "") {
@@ -93,7 +91,7 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
             return (path, nil)
         }
         guard Program.runsStack else { return nil }
-        // On a host with systemd, another user must not get the commands that are meant for a service that is down.
+        // On a host with systemd, a command outside any stack's folder is meant for the service. If the service is down, do not send the command to an agent of another user instead.
         let withoutFile: [String?] = access("/run/systemd/system", F_OK) == 0 ? [] : Program.enclosingFolders + [nil]
         if let other = await Program.sockets.agentOfOtherUser(stacks: folder.map { [$0] } ?? withoutFile) {
             announce(other.folder, " of user \(other.user)")
@@ -120,7 +118,7 @@ struct LogsOption<Program: Agent>: JournalUnit {
 
     func recentLines(_ parameters: [String: String]) async throws -> RecentLines? {
         guard self.unit == nil else { return nil }
-        // The journal contains the lines of a service even while the service does not run.
+        // If the systemd service does not answer, return nil, so that the command reads the journal. The journal keeps the lines of a stopped service.
         let isService = self.address.socket == nil && Program.nearestStack == nil
         if isService, (try? await self.address.call(AgentMethod.health.rawValue, [:])) == nil { return nil }
         var recent = try await JSONDecoder().decode(
@@ -146,14 +144,13 @@ extension Agent {
 
     static var sockets: AgentSockets { AgentSockets(program: Self.name) }
 
-    /// The current folder and all above it, nearest first. Empty unless the agent runs a stack.
+    /// The current folder and all its parent folders, nearest first. Empty unless the agent is a `StackAgent`.
     static var enclosingFolders: [String] {
         guard Self.runsStack, let parts = realPath(of: ".")?.split(separator: "/") else { return [] }
         return (0...parts.count).reversed().map { "/" + parts.prefix($0).joined(separator: "/") }
     }
 
-    /// The nearest folder that declares programs, searching upwards from the current folder. Nil if there is none, or
-    /// if it is the folder of the service.
+    /// The nearest folder that declares programs, searching upwards from the current folder. Nil if there is none, or if the systemd service reads its programs from that folder.
     static var nearestStack: String? {
         let folder = Self.enclosingFolders.first {
             (try? PluginDirectory(path: $0).list(suffixes: ProgramFiles.suffixes))?.isEmpty == false

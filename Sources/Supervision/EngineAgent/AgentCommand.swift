@@ -132,13 +132,11 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
 // MARK: Options
 
 extension Agent {
-    /// The visibility of advanced options. People who run a stack rarely need them, so only `--help-hidden` shows them
-    /// there.
+    /// The visibility of advanced options in the help. Users of `holdfast-agent` rarely need them, so that program shows them only with `--help-hidden`.
     static var advancedVisibility: ArgumentVisibility { Self.runsStack ? .hidden : .default }
 }
 
-/// Returns an absolute path that keeps the links through which the user has entered the current folder, such as
-/// `current`.
+/// Makes a path absolute without resolving symbolic links. If the user has entered the current folder through a link, such as `current`, the result contains that link.
 private func absolutePath(_ path: String) -> String {
     guard !path.hasPrefix("/") else { return path }
     let real = FileManager.default.currentDirectoryPath
@@ -182,7 +180,7 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
         guard self.plugins == nil else { throw ValidationError("use either --file or --plugins") }
     }
 
-    /// The file that contains the whole stack. Nil if the agent reads a directory instead.
+    /// The single file that declares all programs. Nil if the agent reads a directory instead.
     var stackFile: URL? {
         let isInFolder =
             Program.runsStack && self.plugins == nil && access(ProgramFiles.stackName, F_OK) == 0
@@ -194,7 +192,7 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
         self.stackFile?.deletingLastPathComponent().path ?? self.plugins.map(absolutePath)
     }
 
-    /// Where the stack is declared. Nil if the agent runs no stack, or the stack of the service.
+    /// Where the agent's programs are declared. Nil if the agent is not a `StackAgent`, or if it reads the folder of the systemd service.
     var stackLocation: StackLocation? {
         guard Program.runsStack, let directory = self.directory, !Program.isServiceFolder(directory) else { return nil }
         return realPath(of: directory).map {

@@ -3,14 +3,13 @@ import HoldfastUtilities
 
 /// What `systemctl status` and `/health` say about the workers of an agent.
 package struct AgentHealth: Sendable {
-    /// Whether the start is complete: the essential workers are ready, on standby, or down because of a park.
+    /// Whether the agent has finished starting. Each essential worker must be ready, or wait on purpose as a standby, or be down because it or a worker that it needs is parked.
     package let isReady: Bool
-    /// Whether the essential workers are ready or on standby. If a stack has no essential programs, this applies to all
-    /// programs that should run.
+    /// Whether each essential worker is ready, or waits on purpose as a standby. If `holdfast-agent` has no essential programs, this applies to all programs that should run.
     let isHealthy: Bool
-    /// The beginning of the status. A program can replace it with its own.
+    /// The first part of the status line, before `cause`. The program that uses this type can replace it with its own text.
     package var summary: String
-    /// The first worker that is down for a reason of its own, with that reason.
+    /// The name and the problem of the first worker that is down for a reason of its own, and not because of a worker that it needs.
     var cause: String?
     /// Whether these values can change although the engine does nothing, for example because `cause` contains a
     /// countdown.
@@ -49,14 +48,13 @@ extension Engine {
         let own = essential?.flatMap { self.names(matching: $0) } ?? self.essentialByDefault(installed)
         let programs = plugins?.essentialWorkers.filter { !unrequested.contains($0) } ?? []
         let counted = programs.isEmpty && runsStack ? installed.map(\.name) : programs
-        // Find the programs that have been ready for less than a second. Without a probe, a program is ready for a
-        // moment even if it fails at each start.
+        // Find the programs that have been ready for less than a second. A program without a health check counts as ready once it starts, even if it then always fails at once.
         let justStarted = Set(
             installed.filter { ($0.generation == 1 || $0.attempt > 1) && $0.readyForMilliseconds ?? .max < 1_000 }.map(
                 \.name
             )
         )
-        // A program that works in batches pauses between them, without a failure.
+        // Find the workers that wait for their next start without having failed. For example, a worker that processes batches ends after each batch.
         let pausing = installed.filter {
             $0.state == .backingOff && !$0.isFailing && programs.isEmpty
         }.map(\.name)
@@ -65,7 +63,7 @@ extension Engine {
             (own + counted).first { !working.contains($0) }, counted.first(where: justStarted.contains)
         )
         let excused = report.addingWaiters(to: standby.union(self.parkedWorkers))
-        // In a stack, the connection to the cluster is not a program.
+        // `holdfast-agent` lists only the user's programs, so leave out its built-in connection to the cluster.
         let listed = installed.filter { !runsStack || $0.origin != "built in" }
         var health = AgentHealth(
             isReady: ready.union(excused).isSuperset(of: own + programs) && justStarted.isDisjoint(with: programs),
@@ -93,8 +91,7 @@ extension Engine {
         return health
     }
 
-    /// The workers that are essential if the agent names none. Workers under a prefix count only if there are no
-    /// others, because one failing tenant should not make the agent unhealthy.
+    /// Returns the workers that determine the agent's health if the agent names none. Workers with a prefix in their name, such as `tenants/a`, count only if there are no others, because one failing tenant should not make the agent unhealthy.
     private func essentialByDefault(_ installed: [ManifoldReport]) -> [String] {
         let workers = installed.filter { !self.isQuarantinable($0.name) }
         let outer = workers.filter { $0.prefix == nil }
@@ -103,7 +100,7 @@ extension Engine {
 }
 
 extension EngineReport {
-    /// Returns these workers, and those that wait only for them.
+    /// Returns `workers`, plus every worker that waits only because some of them are unavailable, directly or indirectly.
     fileprivate func addingWaiters(to workers: Set<String>) -> Set<String> {
         var names = workers
         var previousCount = 0

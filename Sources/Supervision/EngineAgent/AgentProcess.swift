@@ -71,10 +71,10 @@ package struct AgentProcess: Sendable {
         // There is nothing to reload or to shut down yet.
         signal(SIGHUP, SIG_IGN)
         for number in [SIGTERM, SIGINT, SIGQUIT] { signal(number) { _ in _exit(0) } }
-        // Standard error is closed if the journal stops.
+        // If the journal stops, writing to standard error raises SIGPIPE, which must not end the agent.
         signal(SIGPIPE, SIG_IGN)
         Self.silenceDispatch()
-        // Swift's own handler would not end the process after the watchdog's signal.
+        // systemd's watchdog aborts a hung service with a signal. Replace Swift's crash handler, which would not end the process after that signal.
         if ServiceNotifier().watchdogTimeout != nil { holdfast_handle_crashes() }
     }
 
@@ -82,7 +82,7 @@ package struct AgentProcess: Sendable {
     /// findings/dispatch-thread-priority.sh.
     package static func silenceDispatch() { setenv("LIBDISPATCH_LOG", "NO", 0) }
 
-    /// Reads the settings for the start, and sets the log level.
+    /// Reads the settings with which the agent starts, and sets the log level.
     package func start<Settings>(version: String, path: String?) throws -> LoadedSettings<Settings> {
         let settings = try LoadedSettings<Settings>(agent: self.name, path: path)
         self.sink.level = settings.logLevel
@@ -96,10 +96,9 @@ package struct AgentProcess: Sendable {
         return settings
     }
 
-    /// Calls `prepare`, which reads the settings and installs the workers. Then runs the engine, and ends the process
-    /// after it.
+    /// Calls `prepare`, which reads the settings and installs the workers. Then runs the engine, and exits the process when the engine has ended.
     ///
-    /// The exit status is 0 after a clean shutdown, that of an `ExitStatusError` such as `ConfigurationError`, or 1.
+    /// The exit status is 0 after a clean shutdown. After an `ExitStatusError`, such as `ConfigurationError`, it is the status of that error. After any other error, it is 1.
     package func run(_ prepare: () async throws -> any Supervised) async -> Never {
         // Handle SIGHUP before the settings are read, so that no change is missed.
         let reloads = await UnixSignalsSequence(trapping: .sighup)
@@ -155,7 +154,7 @@ package struct AgentProcess: Sendable {
     /// - Parameter problems: one problem in each line.
     private func reportFailure(_ problems: String) {
         for problem in problems.split(separator: "\n") {
-            // In a stack, the cause is a program or a file, and not the agent.
+            // For `holdfast-agent`, do not say that the agent has failed, because the cause is one of the user's programs or files.
             self.logger.log(
                 level: self.runsStack ? .error : .critical,
                 "\(self.runsStack ? "" : "the agent failed: ")\(problem)",
@@ -165,8 +164,7 @@ package struct AgentProcess: Sendable {
         ServiceNotifier().notify(.status(KnownSecrets.hide(in: "failed: \(problems.asOneLine)")))
     }
 
-    /// Raises the limit of open files as far as allowed. The usual limit of 1,024 is too low, because each client needs
-    /// one.
+    /// Raises the limit of open files as far as allowed. The usual limit of 1,024 is too low, because each connected client needs a file descriptor.
     private static func raiseDescriptorLimit() {
         let resource = Int32(RLIMIT_NOFILE.rawValue)
         var limit = rlimit()

@@ -3,18 +3,17 @@ import Glibc
 import HoldfastAPIMessages
 import HoldfastAgentCommands
 
-/// Where a stack is declared.
+/// Where a stack, which is the set of programs that an agent runs, is declared.
 struct StackLocation {
-    /// The folder at the agent's start, without links.
+    /// The folder of the stack's file, with its symbolic links resolved when the agent started.
     let folder: String
     /// The path of the file, with unresolved symbolic links. If a link changes later, the path leads to another folder.
     let file: String
 }
 
-/// The places where the agents with one name have their sockets.
+/// Locates the control sockets of all running copies of one agent program.
 ///
-/// An agent outside a service has its socket in a directory that only its user can access. The socket's name is derived
-/// from the folder of its stack, and the link `NAME.socket.file` leads to the stack's file.
+/// An agent outside a service has its socket in a directory that only its user can access. The socket's name is derived from the folder of its stack, and the link `NAME.socket.file` leads to the stack's file.
 struct AgentSockets {
     let program: String
 
@@ -24,11 +23,9 @@ struct AgentSockets {
         (user == geteuid() ? ProcessInfo.processInfo.environment["XDG_RUNTIME_DIR"] : nil) ?? "/run/user/\(user)"
     }
 
-    /// The possible directories of a user's agents, best first.
-    /// A job of cron has no `XDG_RUNTIME_DIR`, and a read-only container can often write only to /dev/shm.
+    /// The directories in which a user's agents may have their sockets, in order of preference. There are several, because a cron job has no `XDG_RUNTIME_DIR`, and a read-only container can often write only to /dev/shm.
     func directories(of user: uid_t = geteuid()) -> [String] {
-        // The containers of a pod share /dev/shm, but each has its own files. So the name includes the container's
-        // mount namespace.
+        // The containers of a Kubernetes pod share /dev/shm, but the same path can mean different folders in each of them. So the directory's name includes the container's mount namespace.
         var mounts = stat()
         let container = stat("/proc/self/ns/mnt", &mounts) == 0 ? "-\(mounts.st_ino)" : ""
         let name = "\(self.program)-\(user)"
@@ -44,12 +41,12 @@ struct AgentSockets {
         return lstat(directory, &status) == 0 && status.st_uid == user && status.st_mode & 0o077 == 0
     }
 
-    /// The socket for the stack in a folder. The path of a socket can have only about 100 bytes, so it contains a hash.
+    /// Returns the socket path of the agent that runs the programs in `folder`. It contains a hash instead of the folder's name, because the path of a socket is limited to about 100 bytes.
     static func socket(in directory: String, stack folder: String?) -> String {
         "\(directory)/\(folder.map { String(PluginFile.checksum(of: Array($0.utf8)), radix: 36) } ?? "engine").socket"
     }
 
-    /// The sockets of a user's agents that were started in this folder, or whose file is in this folder now.
+    /// Returns the possible socket paths of a user's agents for `folder`. An agent matches if its stack file was in this folder when it started, or is there now because a symbolic link has changed.
     private func sockets(of user: uid_t, stack folder: String?) -> [String] {
         self.directories(of: user).filter { Self.isPrivate($0, to: user) }.flatMap { directory in
             let links = ((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []).filter {
@@ -65,14 +62,12 @@ struct AgentSockets {
         return realPath(of: URL(filePath: file).deletingLastPathComponent().path)
     }
 
-    /// Whether this user runs a stack in this folder. Also true if the user has run one there earlier and its file
-    /// still exists, whatever the file's name is.
+    /// Whether the current user runs an agent for the programs in this folder, or has done so earlier and the file that declared them still exists. That file can have any name.
     func hasStack(in folder: String) -> Bool {
         self.sockets(of: geteuid(), stack: folder).contains { access($0, F_OK) == 0 || access("\($0).file", F_OK) == 0 }
     }
 
-    /// Finds a user's agent for the stack in a folder, which can also be a service. Without a folder, finds the
-    /// service.
+    /// Returns the socket of the user's agent that runs the programs in `folder`. That agent may be a systemd service. If `folder` is nil, returns the socket of the service.
     func runningAgent(of user: uid_t = geteuid(), stack folder: String?) async -> String? {
         let isOwn = user == geteuid()
         let services =
@@ -88,7 +83,7 @@ struct AgentSockets {
         return self.sockets(of: user, stack: folder).first(where: Self.isListening)
     }
 
-    /// Lets root find the agent of another user for the first of these folders that has one.
+    /// Searches the running agents of other users, which only root can do. Returns the agent of the first folder in `folders` that has one.
     func agentOfOtherUser(stacks folders: [String?]) async -> (socket: String, user: uid_t, folder: String?)? {
         guard geteuid() == 0 else { return nil }
         func names(in path: String) -> [String] { (try? FileManager.default.contentsOfDirectory(atPath: path)) ?? [] }

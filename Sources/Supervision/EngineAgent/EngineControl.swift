@@ -19,14 +19,13 @@ package struct EngineControl: Sendable {
     package let engine: Engine
     /// Whether `engine fail` is allowed, for tests and drills.
     package var faultInjection = false
-    /// Stores parks and crashes, if the agent has a directory for its state.
+    /// Remembers parked workers and crashes across restarts. Nil if the agent has no directory for its state.
     package var faults: FaultHistory?
     /// The plugins, if the agent has a directory for them.
     package var plugins: ExternalWorkers?
-    /// The workers that only observe others. Their many inputs would clutter the graph, so the graph shows these
-    /// workers only if they fail, or on request.
+    /// The workers that only observe other workers. Their many inputs would clutter the output of `engine graph`, so it shows them only if they fail, or if the user asks for them.
     package var observers: Set<String> = []
-    /// Whether a bounce of a parked worker starts that worker. If false, as in a controller, the bounce is rejected.
+    /// Whether `engine bounce` (restart) also starts a worker that an operator has parked (stopped). If false, as in a controller, the command is rejected for such a worker.
     var bounceStartsParkedWorker = false
 
     var runsStack: Bool { self.plugins?.stack != nil }
@@ -150,7 +149,7 @@ package struct EngineControl: Sendable {
             try await self.engine.park(name)
             guard try await self.save(.park, name) else { throw Failure.notSaved }
         case .resume:
-            // Save first, because the worker may crash the process as soon as it runs.
+            // Save the change before resuming the worker, because the worker may crash the process as soon as it runs.
             let isSaved = try await self.save(.resume, name)
             try await self.engine.resume(name)
             guard isSaved else { throw Failure.notSaved }
@@ -158,7 +157,7 @@ package struct EngineControl: Sendable {
         return Data("{}".utf8)
     }
 
-    /// Saves a park or its end for the next start of the agent. Returns false if the disk fails.
+    /// Saves that an operator has parked or resumed a worker, so that this still applies after the agent restarts. Returns false if writing to the disk fails.
     private func save(_ request: OperatorRequest, _ name: String) async throws -> Bool {
         let names = try await self.engine.savedParks(changedBy: request, name: name)
         guard let faults = self.faults, !names.isEmpty else { return true }

@@ -41,7 +41,7 @@ struct EngineSocket: Sendable {
         let listener = try await ServerBootstrap(group: group)
             .pausingAfterFailedAccepts(logger: self.logger)
             .serverChannelOption(.backlog, value: 4_096)
-            // Nothing is read from a connection while it waits for its turn.
+            // Do not read from a connection until the agent begins to serve it.
             .childChannelOption(.autoRead, value: false)
             .bind(unixDomainSocketPath: self.path) { $0.eventLoop.makeSucceededFuture($0) }
         defer { unlink(self.path) }
@@ -65,7 +65,7 @@ struct EngineSocket: Sendable {
 
     private func waitForRemoval() async throws {
         let events = inotify_init1(Int32(IN_CLOEXEC | IN_NONBLOCK))
-        // Watch the attributes, because removing the file changes its number of links.
+        // Watch the socket file's attributes to notice its removal, because a removal changes the file's link count.
         if events >= 0, inotify_add_watch(events, self.path, UInt32(IN_ATTRIB | IN_MOVE_SELF)) >= 0,
             access(self.path, F_OK) == 0
         {
@@ -100,7 +100,7 @@ struct EngineSocket: Sendable {
                     length <= Self.longestLine, let line = received.readSlice(length: length)
                 {
                     received.moveReaderIndex(forwardBy: 1)
-                    // This ignores a cancellation, so that the command `stop` gets its response at the agent's end.
+                    // This write ignores task cancellation, so that the command `stop` still gets its response while the agent shuts down.
                     try await channel.writeAndFlush(ByteBuffer(bytes: await self.response(to: line) + [10]))
                 }
                 received.discardReadBytes()

@@ -2,12 +2,12 @@ import DependencyEngine
 import HoldfastAPIMessages
 
 extension ExternalWorkers {
-    /// One version of a file.
+    /// The contents of one plugin file, as the agent has read them at its start or at a reload.
     struct Version: Sendable {
         let checksum: UInt64
         var sharedObject: LinkedPlugin?
         var programs: [ProgramEntry] = []
-        /// Empty until the call of `Contents.declare`.
+        /// The manifolds of this plugin. Empty until `Contents.declare` is called.
         var graph = Graph()
         var needsRestart = false
     }
@@ -15,7 +15,7 @@ extension ExternalWorkers {
     /// The plugins that run after a start or a reload, by the names of their files.
     struct Contents: Sendable {
         var stack: Stack?
-        /// The versions that ran before.
+        /// The version of each plugin that was running before this reload.
         var previous: [String: Version] = [:]
         var versions: [String: Version] = [:]
         var refused: [PluginReport.Refused] = []
@@ -35,7 +35,7 @@ extension ExternalWorkers {
 
         var essentialWorkers: [String] {
             let programs = self.versions.values.flatMap(\.programs)
-            // A version that stays installed also keeps its value of `essential`.
+            // If a changed file is rejected, the previous version of its programs keeps running. For these programs, use the previous value of `essential`.
             return Set(self.declaredEssential).subtracting(programs.map(\.name)).sorted()
                 + programs.filter(\.declaration.essential).map(\.name).sorted()
         }
@@ -61,13 +61,12 @@ extension ExternalWorkers {
             for (name, version) in self.versions {
                 guard let plugin = version.sharedObject else { continue }
                 do { self.versions[name]?.graph = try graph(plugin, name) } catch {
-                    // If the plugin already runs, fail the whole reload. Otherwise, its old workers would get the new
-                    // settings.
+                    // If a version of the plugin already runs, fail the whole reload instead of rejecting only this plugin. Otherwise, its old workers would keep running with the new settings.
                     guard self.previous[name] == nil else { throw error }
                     self.reject(name, PluginRejection(plugin: name, reason: .entryFailed("\(error)")))
                 }
             }
-            // Programs come last, because they can need the workers of shared objects.
+            // Declare the external programs last, because they can depend on the workers of Swift plugins (`.so` files).
             let entries = self.versions.values.flatMap(\.programs)
             let set = try ProgramSet(
                 entries,
@@ -101,13 +100,13 @@ extension ExternalWorkers {
             if !self.refused.isEmpty { throw ConfigurationError(self.refused.map(\.reason).joined(separator: "\n")) }
         }
 
-        /// Accepts as many new versions as possible.
+        /// Accepts as many new or changed plugins as possible, and rejects those for which `problem` still reports a conflict.
         private mutating func rejectConflicts(_ problem: ([String: Version]) async -> InstallError?) async {
             guard await problem(self.versions) != nil else { return }
             var accepted = self.previous.filter { self.versions[$0.key] != nil }
             var remaining = self.versions
             var errors: [String: InstallError] = [:]
-            // One change can make another one valid, so repeat the search until it finds nothing.
+            // Accepting one plugin can resolve the conflict of another, so repeat until a pass accepts no further plugin.
             var previousCount = 0
             while exchange(&previousCount, with: remaining.count) != remaining.count {
                 for (name, version) in remaining.sorted(by: { $0.key < $1.key }) {

@@ -7,9 +7,9 @@ import HoldfastCommandLineSupport
 import HoldfastUtilities
 import Logging
 
-/// Loads the Swift code of plugins from files. Only the controller can do that, because it exports its symbols.
+/// Loads the Swift code of plugins from `.so` files. Only `holdfastd` can do that, because it exports the symbols that plugins link against.
 package protocol SharedObjectLoader: Sendable {
-    /// Returns the main type of a plugin. Throws a `PluginRejection` if another version of it is already loaded.
+    /// Returns the main type of a plugin. Throws a `PluginRejection` if another version of the plugin is already loaded.
     func load(_ file: PluginFile, faults: FaultHistory?) throws -> any EnginePlugin.Type
 }
 
@@ -21,7 +21,7 @@ package protocol SharedObjectLoader: Sendable {
 package struct ExternalWorkers: Sendable {
     private let directory: PluginDirectory
     let stack: Stack?
-    /// Whether other users must not be able to change the declarations of programs, even if the agent is not root.
+    /// Whether to reject program files that other users can change, even if the agent does not run as root.
     private let protectsDeclarations: Bool
     private let faults: FaultHistory?
     private let logger: Logger
@@ -54,8 +54,7 @@ package struct ExternalWorkers: Sendable {
 
     /// The status for the agent's exit, if a program with `ends-stack` determines it.
     var exitStatus: Int32? {
-        // If the selected program has not ended by itself, the run has failed. For example, interrupted tests have not
-        // passed.
+        // If the user has selected a program with `ends-stack`, and the agent stops before that program has ended by itself, exit with a failure. For example, interrupted tests have not passed.
         let wasInterrupted = self.current.versions.values.flatMap(\.programs).contains {
             $0.declaration.endsStack && self.stack?.selection.contains($0.name) == true
         }
@@ -111,7 +110,7 @@ package struct ExternalWorkers: Sendable {
     }
 
     private func readFiles(into contents: inout Contents) throws {
-        // Shared objects are always protected.
+        // Decide whether to reject program files that other users can change. For `.so` files, this check always applies.
         let isProtected = self.stack?.file == nil && (self.protectsDeclarations || geteuid() == 0)
         let directory = try self.directory.resolved(isProtected: isProtected)
         let names = try self.stack?.file.map { [$0] } ?? directory.list(suffixes: [".so"] + ProgramFiles.suffixes)
@@ -134,7 +133,7 @@ package struct ExternalWorkers: Sendable {
                 contents.programNames += outline.map(\.name)
                 contents.declaredEssential += outline.filter(\.isEssential).map(\.name)
                 var programs = try ProgramFiles.read(file.bytes, path: file.path, directory: self.directory.path)
-                // If the user has selected only one job, as in `run migrate`, the stack ends with that job.
+                // If the user has selected a single job, as in `run migrate`, the agent exits when that job ends.
                 if let index = programs.firstIndex(where: { $0.declaration.job && self.stack?.selection == [$0.name] })
                 {
                     programs[index].declaration.endsStack = true
@@ -200,6 +199,6 @@ package struct ExternalWorkers: Sendable {
 }
 
 extension String {
-    /// A list of problems with one in each line, as a single line for the log or a status.
+    /// Joins the lines of this text with semicolons, so that a list of problems fits into one log line or status.
     var asOneLine: String { self.replacing("\n", with: "; ") }
 }

@@ -5,8 +5,7 @@ import HoldfastCCrash
 import HoldfastUtilities
 package import Logging
 
-/// Remembers crashes and an operator's parks across restarts, and parks the affected workers; see
-/// `Manifold.quarantinable()`.
+/// Remembers across restarts which workers have crashed the process, and which ones an operator has parked (stopped). Keeps the affected workers parked; see `Manifold.quarantinable()`.
 ///
 /// Pass it to `EngineControl` and `ExternalWorkers`. Thread-safe.
 package struct FaultHistory: Sendable {
@@ -60,7 +59,7 @@ package struct FaultHistory: Sendable {
         self.update { $0.setVersion(checksum, of: plugin) }
     }
 
-    /// Why a plugin must not be loaded, if it has kept crashing outside its workers.
+    /// Returns why a plugin must not be loaded, if its code has repeatedly crashed the process outside any of its workers. Otherwise returns nil.
     package func quarantineReason(of plugin: String) -> String? {
         self.current.quarantineReason(of: plugin, plugin: plugin)
     }

@@ -5,7 +5,7 @@ import HoldfastPrometheus
 import HoldfastUtilities
 import NIOHTTP1
 
-/// The metrics, the health and the page of workers.
+/// The pages of the agent's HTTP server: the metrics, the health, and the overview of the workers.
 struct MonitorPages: Sendable {
     typealias Page = (status: HTTPResponseStatus, type: String, body: [UInt8])
 
@@ -61,7 +61,7 @@ struct MonitorPages: Sendable {
         let all = await focus == nil ? self.engine.report() : self.engine.detailedReport(within: .seconds(1))
         let health = await self.engine.health(all, essential: self.essentialWorkers, plugins: self.plugins)
         var (report, explanation) = (all.foldingPrefixes(except: focus), "")
-        // The name of a folded prefix ends with a slash. Its page only unfolds it.
+        // A name that ends with a slash is a group of workers, which the overview normally shows as one row. Its page only expands that group, so it needs no explanation.
         if let focus, !focus.hasSuffix("/") {
             explanation =
                 "<h2>\(focus.escapedForMarkup)</h2><pre>\(try await self.engine.why(focus).text.escapedForMarkup)</pre>"

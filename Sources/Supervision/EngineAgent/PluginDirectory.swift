@@ -13,10 +13,9 @@ package struct PluginDirectory: Sendable, Hashable {
     /// The maximum number of plugins in a directory.
     static let largestCount = 256
 
-    /// Returns the same directory, with a path that contains no symbolic links. Throws an error if it is not a
-    /// directory.
+    /// Returns the same directory, with a path that contains no symbolic links. Throws an error if it is not a directory.
     ///
-    /// - Parameter isProtected: whether to throw also if another user can change its content or replace it.
+    /// - Parameter isProtected: whether to throw also if another user can change or replace the directory.
     package func resolved(isProtected: Bool = true) throws(PluginDirectoryError) -> PluginDirectory {
         guard let path = realPath(of: self.path) else {
             throw errno == ENOENT ? .missing(path: self.path) : .unreadable(path: self.path, errno: errno)
@@ -125,7 +124,7 @@ package enum PluginDirectoryError: Error, Sendable, Hashable, CustomStringConver
     }
 }
 
-/// The content of a plugin's file. The loader uses only this copy, so the file can change at any time.
+/// A copy of a plugin's file in memory. The loader uses only this copy, so later changes to the file have no effect on it.
 package struct PluginFile: Sendable {
     /// The maximum size of a shared object, in bytes.
     package static let largestSize = 256 << 20
@@ -160,7 +159,7 @@ package struct PluginFile: Sendable {
         guard status.st_mode & S_IFMT == S_IFREG else { throw rejection(.notAFile) }
         if isProtected {
             if let problem = status.writableByOthers(at: real) { throw rejection(.writableByOthers(problem)) }
-            // A link can lead into another directory.
+            // The file may be a symbolic link into another directory, so check the permissions of both directories.
             for parent in [
                 directory, PluginDirectory(path: "/" + real.split(separator: "/").dropLast().joined(separator: "/")),
             ] {

@@ -11,7 +11,7 @@ struct StartError: Error, CustomStringConvertible {
 package enum ProcessLock {
     private static let descriptors = Locked<[String: Int32]>([:])
 
-    /// Locks the state in a directory, unless the agent cannot write there.
+    /// Locks the agent's state directory against a second agent. Does nothing if the agent cannot write there.
     package static func acquire(directory: String) async throws {
         do { try await Self.acquire("\(directory)/agent.lock", for: directory) } catch is ConfigurationError {}
     }

@@ -1,6 +1,6 @@
 package import DependencyEngine
 
-/// What an `AgentProcess` needs to know about its program. It calls the methods from any task.
+/// The interface through which an `AgentProcess` controls the agent or controller that it runs. `AgentProcess` may call the methods from any task.
 package protocol Supervised: Sendable {
     /// The engine with its manifolds, which must not run yet.
     var control: EngineControl { get }
@@ -8,7 +8,7 @@ package protocol Supervised: Sendable {
     /// Whether the status can change without an event of the engine.
     var needsPolling: Bool { get }
 
-    /// Why a command must not end this process, with the remedy. Nil if it may.
+    /// Why a command such as `stop` must not end this process, and what to do instead. Nil if a command may end it.
     var reasonToKeepRunning: String? { get }
 
     /// Returns the path for the control socket as soon as it may be used, or nil for no socket. Called again while
@@ -25,7 +25,7 @@ package protocol Supervised: Sendable {
     /// Returns when the program's own threads have responded. The watchdog ends the process if this takes too long.
     func respond() async
 
-    /// Returns a message if an operator has intended this end of the engine, which is then not logged as a failure.
+    /// Returns a message if an operator has intentionally caused the engine to end with `error`. The log then shows this message instead of a failure.
     func plannedEnd(after error: EngineError?) -> String?
 
     /// Returns the exit status after the engine has ended.

@@ -6,17 +6,16 @@ import Logging
 
 /// Tells systemd when the agent is ready, reloads and stops, and what its status is. Also notifies the watchdog.
 struct SystemdReporter: Sendable {
-    /// While workers start or stop, the agent keeps asking for this much more time.
+    /// While workers start or stop, the agent repeatedly asks systemd to extend its timeout by this time.
     private static let extraTime = Duration.seconds(30)
-    /// The pause between two reports, for each worker. A report takes longer with more workers, so a large agent
-    /// creates reports less often. With 10,000 workers, its status can be 3 s old.
+    /// Multiplied by the number of workers, this is the pause between two reports of the engine. A report takes longer with more workers, so a large agent creates reports less often. With 10,000 workers, its status can be 3 s old.
     private static let pausePerWorker = Duration.microseconds(300)
 
     let agent: any Supervised
     let logger: Logger
     private let notifier = ServiceNotifier()
     private let reloadError = Locked<String?>(nil)
-    /// Has an element after each change of the engine, and after each reload.
+    /// Yields an element after each change in the engine, and after each reload.
     private let changes = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
 
     private var engine: Engine { self.agent.control.engine }
@@ -25,9 +24,7 @@ struct SystemdReporter: Sendable {
         self.agent.control.runsStack ? StackProgress(logger: self.logger) : nil
     }
 
-    /// Starts the reporting tasks, which run until the process ends. They are woken by the engine's thread, so they
-    /// send nothing while that thread is blocked. Their errors are ignored, because they throw only if they are
-    /// cancelled.
+    /// Starts the tasks that report to systemd, which run until the process ends. The engine's thread wakes them, so they send nothing while that thread is blocked. Their errors are ignored, because they throw only if they are cancelled.
     func start() {
         Task(executorPreference: Engine.threads) { try? await self.reportStatus() }
         Task(executorPreference: Engine.threads) { try? await self.reportStop() }
@@ -94,7 +91,7 @@ struct SystemdReporter: Sendable {
                 self.notifier.notify(.status(text))
             }
             lastText = text
-            // A worker that keeps failing gets no more time, so that `systemctl start` ends.
+            // Ask systemd for more time only for a worker's first three attempts. Otherwise, a worker that keeps failing would make `systemctl start` wait forever.
             let isStarting = report.manifolds.contains {
                 [.starting, .started].contains($0.state) && $0.standby != true && $0.attempt <= 3
             }

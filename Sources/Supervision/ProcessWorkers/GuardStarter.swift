@@ -5,7 +5,7 @@ import HoldfastCWorkerGuard
 import HoldfastProcesses
 import HoldfastUtilities
 
-/// The entry point of the process that starts guards. Do not call it.
+/// The entry point of the helper process that starts external programs for an agent. Do not call it.
 @_documentation(visibility: internal)
 @_cdecl("holdfast_run_guard_starter")
 public func runGuardStarter(socket: Int32) {
@@ -14,16 +14,15 @@ public func runGuardStarter(socket: Int32) {
     _exit(0)
 }
 
-/// A process with one thread that forks the guard of each program, so that all guards share most of their memory.
+/// The starter: a single-threaded process that forks a *guard* for each program. A guard is the process that starts the program and later ends all its processes. Forking lets all guards share most of their memory.
 ///
-/// If a guard is killed, the starter adopts the guard's processes and kills them. The starter keeps the guard's socket
-/// open until then. So when that socket closes, the agent can be sure that no process is left.
+/// If a guard is killed, the starter adopts the guard's processes and kills them. The starter keeps the guard's socket open until then. So when that socket closes, the agent can be sure that no process is left.
 struct GuardStarter {
     static let guardName = "worker-guard"
-    /// The size of an encoded `Launch`, in bytes. It must fit into the default buffer of a socket.
+    /// The maximum size of an encoded `Launch`, in bytes. It must fit into the default buffer of a socket.
     static let largestRequest = 192 << 10
 
-    /// The socket on which the agent sends requests, or -1 after its end.
+    /// The socket on which the agent sends requests, or -1 once the agent has closed it.
     private var requests: Int32
     /// The socket of each guard.
     private var guards: [pid_t: Int32] = [:]
@@ -32,7 +31,7 @@ struct GuardStarter {
     init(socket: Int32) {
         holdfast_set_name(HOLDFAST_GUARD_STARTER)
         holdfast_adopt_orphans()
-        // Ctrl-C must reach only the agent, which then stops the programs in order.
+        // Leave the terminal's session. Ctrl-C must reach only the agent, which then stops the programs in order.
         setsid()
         for number in Int32(1)...64 { signal(number, SIG_DFL) }
         let null = open("/dev/null", O_RDWR)
@@ -91,7 +90,7 @@ struct GuardStarter {
         let (socket, output, errors) = attachments.descriptors
         defer { for stream in [output, errors] { close(stream) } }
         let launch = try? JSONDecoder().decode(Launch.self, from: Data(request))
-        // The kernel drops the descriptors of a message if the receiver has too many.
+        // If the descriptors are missing from the request, report "too many open files". The kernel drops a message's descriptors if the receiver has reached that limit.
         errno = EMFILE
         switch errors < 0 ? -1 : holdfast_fork() {
         case 0:
@@ -105,7 +104,7 @@ struct GuardStarter {
         }
     }
 
-    /// Runs a program in a forked process. If the agent is killed, the socket closes, and the guard kills the program.
+    /// The main function of a forked guard process, which runs one program. If the agent is killed, the socket closes, and the guard kills the program.
     private static func runGuard(_ launch: Launch, socket: Int32, output: Int32, errors: Int32) {
         let starter = getppid()
         holdfast_become_guard(Self.guardName)
@@ -115,23 +114,20 @@ struct GuardStarter {
         // Let the program open its pipes as /dev/stdout and /dev/stderr after it has changed its user.
         for stream in [output, errors] where isatty(stream) == 0 { fchmod(stream, 0o666) }
         var agent = MessageSocket(closeDescriptors(except: socket))
-        // Standard input is a pipe that the guard keeps open, because some file watchers exit at the end of their
-        // input. A terminal would make programs expect a person. With a socket, bash would read ~/.bashrc as it does
-        // for a remote log-in.
+        // Standard input is a pipe that the guard keeps open, because some file watchers exit at the end of their input. If it were a terminal, programs would wait for a user's input. If it were a socket, bash would read ~/.bashrc as it does for a remote log-in.
         var input: [Int32] = [-1, -1]
         if isatty(STDOUT_FILENO) == 1, holdfast_pipe(&input) == 0 {
             dup2(input[0], STDIN_FILENO)
             close(input[0])
         }
         GuardedProgram.run(launch, supervisor: &agent) { program in
-            // Do not run the program if the starter has ended, because the program could then outlive a killed guard.
-            // The agent restarts the program under a new starter.
+            // Do not run the program if this guard's parent, the starter process, has ended. If the guard were then killed, nothing would end the program. The agent restarts the program under a new starter.
             guard getppid() != starter else { return }
             program.fail("\(launch.executable) was stopped, because the process \(HOLDFAST_GUARD_STARTER) was killed")
         }
     }
 
-    /// Reaps the children that have ended, and continues stopped guards, because they must enforce deadlines.
+    /// Reaps the children that have ended. Sends SIGCONT to suspended guards, because they must be able to stop their programs on time.
     private mutating func reap() {
         var status: Int32 = 0
         while case let child = waitpid(-1, &status, WNOHANG | WUNTRACED), child > 0 {

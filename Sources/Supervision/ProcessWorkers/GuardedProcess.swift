@@ -6,7 +6,7 @@ import HoldfastProcesses
 import HoldfastUtilities
 import Logging
 
-/// A program that runs below a guard. Thread-safe.
+/// The agent's handle for a running program. A separate guard process starts the program, and later ends all its processes. Thread-safe.
 final class GuardedProcess: Sendable {
     /// What the guard and the program have reported so far.
     struct State: Sendable {
@@ -16,9 +16,9 @@ final class GuardedProcess: Sendable {
         var heartbeats = 0
         var watchdogTime: Duration?
         var hasTriggeredWatchdog = false
-        /// Until when the program has asked for more time.
+        /// The end of the additional time that the program has requested with `EXTEND_TIMEOUT_USEC`.
         var extendedUntil = Uptime.zero
-        /// Whether a deadline of a permit has passed.
+        /// Whether the guard process is stopping the program because its `Permit`, such as a lease, is about to end.
         var isLate = false
         fileprivate var notifySocket: String?
         fileprivate var outcome: ProgramOutcome?
@@ -50,13 +50,12 @@ final class GuardedProcess: Sendable {
     private let log: ProgramLog
     /// Ends when the last process has ended and its output is logged. This task is never cancelled.
     private let supervision: Task<Void, Never>
-    /// Returns the standard output, or nil if it exceeds its limit.
+    /// The task that collects the program's standard output. Its result is nil if the output exceeds the size limit.
     private let capture: Task<[UInt8]?, Never>?
 
-    /// Starts a program, and waits until it runs. With an `outputLimit`, its standard output is stored instead of
-    /// logged.
+    /// Starts a program, and waits until it runs. With an `outputLimit`, its standard output is stored instead of logged.
     ///
-    /// The program gets the variables and the deadlines of `Permits.current`.
+    /// If the calling task runs under leases (`Permits.current`), the program gets their environment variables, and is stopped before they end.
     init(
         _ program: Program,
         stopTime: Duration,
@@ -117,7 +116,7 @@ final class GuardedProcess: Sendable {
                 setter.update { $0.apply(report, now: .sinceBoot()) }
             }
             if state.current.outcome == nil {
-                // Processes can be left if the starter was killed too.
+                // The guard process was killed. Its parent, the starter, normally cleans up then. Do so here too, in case the starter was also killed.
                 if let id = state.current.id { Glibc.kill(-id, SIGKILL) }
                 program.service().floatingAddress?.remove()
                 NotifySocket.remove(state.current.notifySocket)
@@ -128,7 +127,7 @@ final class GuardedProcess: Sendable {
                 }
             }
             permits.programEnded()
-            // The program may have passed its output to another process.
+            // Do not wait long for the end of the output, because an unrelated process may have received the pipe and keep it open.
             for stream in streams.values { stream.closeSoon() }
             log.enter(.ended)
             await logging
@@ -140,13 +139,13 @@ final class GuardedProcess: Sendable {
 
     deinit { close(self.requests.descriptor) }
 
-    /// Why the guard has stopped the program, if a deadline has passed.
+    /// Why the guard process has stopped the program, if the reason is the end of a lease or another `Permit`. Otherwise nil.
     var lateReason: String? { self.state.current.isLate ? self.permits.endReason : nil }
 
     /// Why the guard has killed processes of the program, if it has.
     var killCause: StopRules.KillCause? { self.state.current.outcome?.killCause }
 
-    /// Advice for a program that has exited with 0, but has left a process in the background. It begins with "left".
+    /// Advice for a program that has exited with 0, but has left a process in the background. The text begins with the word "left", so the caller must put a subject before it.
     var backgroundHint: String? {
         guard let outcome = self.state.current.outcome, outcome.termination == .exited(0) else { return nil }
         return outcome.leftBehind.map {
@@ -154,7 +153,7 @@ final class GuardedProcess: Sendable {
         }
     }
 
-    /// Waits until the program has started. Returns nil if it could not.
+    /// Waits until the program has started, and returns the id of its first process. Returns nil if the program could not start.
     private static func firstProcess(in state: Watched<State>) async -> pid_t? {
         await state.changes().first { $0.id != nil || $0.outcome != nil }?.id
     }
@@ -189,7 +188,7 @@ final class GuardedProcess: Sendable {
         }
     }
 
-    /// Waits until the last process has ended, even if the task is cancelled. Returns the exit status of the first one.
+    /// Waits until the program's last process has ended, even if the task is cancelled. Returns the exit status of the program's first process.
     func status() async throws -> Int32 {
         await self.supervision.value
         try Task.checkCancellation()
@@ -200,7 +199,7 @@ final class GuardedProcess: Sendable {
         return termination.exitStatus
     }
 
-    /// Waits for the end of the stored output. If that exceeds its limit, kills the program and returns nil.
+    /// Waits until the program's standard output ends, and returns it. If the output exceeds the size limit, kills the program and returns nil.
     func output() async -> [UInt8]? {
         guard let capture = self.capture else { return [] }
         let bytes = await capture.value
@@ -208,7 +207,7 @@ final class GuardedProcess: Sendable {
         return bytes
     }
 
-    /// Sends the program's stop signal, and kills all its processes after the stop time.
+    /// Sends the program's stop signal. Kills all its processes if they still run after the time allowed for stopping.
     func requestStop() {
         self.log.enter(.stopping)
         self.requests.send(GuardRequest.event(.stop))

@@ -39,7 +39,7 @@ extension Manifold {
         }
     }
 
-    /// Declares a manifold called `name` that runs an external program. Others can need it as a `Resource<Void>`.
+    /// Declares a manifold called `name` that runs an external program. Other manifolds can depend on it as a `Resource<Void>`.
     public static func process<each I: Input>(
         _ name: String,
         needs input: repeat each I,

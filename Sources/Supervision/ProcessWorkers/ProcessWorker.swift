@@ -4,18 +4,16 @@ import HoldfastProcesses
 import HoldfastUtilities
 import Logging
 
-/// Runs one program, and passes its notifications on to the engine. It is a standby while it waits for the program's
-/// permit.
+/// The worker that runs one external program, and passes its sd_notify(3) messages on to the engine. If the program needs a `Permit`, such as a lease, the worker waits for it as a standby.
 ///
-/// As a job, it becomes ready when the program has succeeded and its permit is released.
+/// If the program is a job, the worker becomes ready when the program has succeeded and its permit is released.
 struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
-    /// The guard kills a program after its stop time. The engine waits this much longer, so that it gets the guard's
-    /// report.
+    /// The guard process kills a program that has not stopped in time. The engine waits this much longer than the guard does, so that it receives the guard's report.
     private static let killTime = Duration.seconds(2)
 
     private var program: Program
     private let stopTime: Duration
-    /// The longest time until the engine has ended a program that never becomes healthy.
+    /// The longest time that the engine can take to give up on a program that never becomes healthy, and to stop it.
     private let timeToFail: Duration
     private let waitsForReady: Bool
     private let isJob: Bool
@@ -25,7 +23,7 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
     private var hasWatchdog = false
     private let process = Locked<GuardedProcess?>(nil)
 
-    /// Starts the program, unless it needs a permit.
+    /// Starts the program at once, unless it must first wait for a `Permit`, such as a lease.
     init(_ program: Program, as manifold: Manifold) async throws {
         try program.checkBeforeClaim()
         self.program = program
@@ -68,7 +66,7 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
         try await context.run(under: permit) {
             guard !context.stop.isDraining else { return }
             try await self.start()
-            // The tasks of the probes begin here, so they run under the permit too.
+            // `endStandby` starts the tasks of the health checks. Call it inside this closure, so that they too run only while the permit is valid.
             context.endStandby()
             try await self.supervise(context)
         }
@@ -109,10 +107,9 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
         } catch is CancellationError where process.killCause != nil {
             throw ProgramError(description: self.program.explain(.request))
         }
-        // `forwardReports` requests a restart, for which the engine first stops the dependents.
+        // If the program was stopped because its lease is ending, `forwardReports` has requested a restart. Wait for the engine's stop request, which comes after the dependents have stopped.
         if process.state.current.isLate { await context.stop.wait() }
-        // Record a failure for the lease, so that other hosts get the lease first. This is needed because the engine
-        // does not count the end of a batch or of the whole stack as a failure.
+        // If the program has ended unexpectedly, record a failure for its lease, so that other hosts get the lease first. The engine does not always do so itself: it sees no failure if the program's exit ends a batch or shuts the agent down.
         if !context.stop.isDraining, status != 0 || self.isService { context.stop.followsFailure = true }
         if self.isJob || self.program.onExit != nil, let hint = process.backgroundHint {
             context.logger.warning("it has \(hint)")
@@ -124,7 +121,7 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
         if context.stop.isRequested, let cause = process.killCause {
             throw ProgramError(status: 128 + SIGKILL, description: self.program.explain(cause))
         }
-        // A job cannot finish after a stop request, so any status is a clean stop then.
+        // A job that is asked to stop is not expected to finish its work, so any exit status then counts as a clean stop.
         if self.isJob, status == 0 || context.stop.isRequested { return }
         guard context.stop.isRequested, [0, 128 + self.program.stopSignal.number].contains(status) else {
             throw process.error(status)

@@ -3,7 +3,7 @@ import Glibc
 import HoldfastProcesses
 public import Logging
 
-/// An external program with its arguments and environment. Together, they may have about 128 KiB.
+/// An external program with its arguments and environment. The total size of the arguments and the environment is limited to about 128 KiB.
 public struct Program: Sendable {
     /// A signal that asks a program to stop.
     public struct Signal: Hashable, Sendable {
@@ -30,36 +30,32 @@ public struct Program: Sendable {
     public var executable: String
     /// The arguments, which no shell interprets.
     public var arguments: [String]
-    /// Variables in addition to those of the agent.
+    /// The environment variables that the program gets in addition to those of the agent.
     public var environment: [String: String]
-    /// The working directory. Nil means that of the agent.
+    /// The working directory. If it is nil, the program uses the agent's working directory.
     public var directory: String?
     /// The signal that asks the program to stop.
     public var stopSignal: Signal
-    /// Whether all processes get the stop signal at once, as with `KillMode=control-group`. Otherwise only the first
-    /// one does.
+    /// Whether all processes of the program get the stop signal at once, as with systemd's `KillMode=control-group`. Otherwise, only the program's main process gets it.
     public var signalsAll: Bool
     /// The name or number of the user as which the program runs, with all groups of this user. The agent must run as
     /// root for this.
     public var user: String?
-    /// How many lines of output are logged in the long run, from 1 to 10,000. A burst may have 50 times as many.
-    /// Nil means 100 for the journal and other log handlers, and no limit for an agent's standard streams.
+    /// The maximum average number of output lines that are logged per second, from 1 to 10,000. A burst may have 50 times as many lines. Nil means 100 for the journal and other log handlers, and no limit if the agent logs to its standard streams.
     public var logLinesPerSecond: Int?
     /// Whether an agent without a journal writes the program's lines unchanged, for example because they are JSON.
     public var hasRawOutput: Bool
-    /// An IP address that the host has while the program runs, and the network device for it. This needs a lease of at
-    /// least 10 s, and root.
+    /// An IP address that is added to this host's network device while the program runs. The program must hold a lease of at least 10 s, and the agent must run as root.
     public var floatingAddress: (address: String, device: String)?
-    /// Set if the program is a line for the shell.
+    /// The command line, if the program was created with `init(shell:)`.
     private(set) var shellLine: String?
     /// The program that the shell line runs, if it is known.
     private var executableInLine: String?
     /// Whether messages name the keys of a program file, instead of the properties of this type.
     package var isFromFile = false
-    /// If this is set, it is not a failure if the program ends by itself. The function receives the exit status, and
-    /// must shut the engine down.
+    /// Called with the exit status if the program ends by itself. If it is set, such an exit is not a failure, and this function must shut the engine down.
     package var onExit: (@Sendable (Int32) throws -> Void)?
-    /// Waits until the program may start.
+    /// Waits for the program's `Permit`, such as a lease, and returns it. Nil if the program needs none.
     package var acquirePermit: (@Sendable (PermitRequest) async throws -> any Permit)?
 
     /// Describes a program without starting it.
@@ -102,7 +98,7 @@ public struct Program: Sendable {
         )
     }
 
-    /// What messages call the program.
+    /// The name that messages use for the program.
     var name: String { self.shellLine == nil ? self.executable : self.executableInLine ?? "the command" }
 
     /// Says why the program was killed, and how to avoid that.
@@ -151,7 +147,7 @@ public struct Program: Sendable {
         throw ProgramError(description: problem)
     }
 
-    /// The executable, and where it can be. Nil if the shell would search its own default directories.
+    /// The name of the executable, and the paths at which to look for it. Nil if the shell would search its own default directories.
     private var executablePaths: (executable: String, paths: [String])? {
         let hasSearchPath = self.environment["PATH"] != nil || getenv("PATH") != nil
         if self.executableInLine?.contains("/") == false, !hasSearchPath { return nil }
@@ -160,11 +156,9 @@ public struct Program: Sendable {
         return (executable, paths.map { $0.hasPrefix("/") ? $0 : "\(self.directory ?? ".")/\($0)" })
     }
 
-    /// Runs the program until it ends, for example in a `Manifold.job` or a probe, and logs its output with
-    /// `Logger.current`.
+    /// Runs the program until it ends, for example in a `Manifold.job` or a probe, and logs its output with `Logger.current`.
     ///
-    /// If the task is cancelled, this method sends the stop signal, and kills all processes after `stopTime`. If a
-    /// lease covers the calling worker, the program gets the lease's token, and ends before the lease does.
+    /// If the task is cancelled, this method sends the stop signal, and kills all processes after `stopTime`. If the calling worker runs under a lease, the program gets the fencing token, and is stopped before the lease expires.
     ///
     /// - Throws: `ProgramError` unless the exit status is 0, or `CancellationError` if the task is cancelled.
     public func run(logLevel: Logger.Level = .info, stopTime: Duration = .seconds(3)) async throws {
@@ -209,7 +203,7 @@ public struct Program: Sendable {
                 try await Permits.$current.withValue(.current.adding(own: coverage)) { try await run(own: permit) }
             )
         } catch { result = .failure(error) }
-        // A program that was stopped because of its lease has no status.
+        // Count only an error with an exit status as a failure. If the program was stopped because its lease was ending, the error has no status.
         let hasFailed = if case .failure(let error as ProgramError) = result { error.status != nil } else { false }
         await coverage.end(hasFailed: hasFailed)
         return try result.get()
@@ -245,7 +239,7 @@ public struct ProgramError: Error, Hashable, CustomStringConvertible {
 }
 
 extension ProgramError: ExitError {
-    /// Some platforms send SIGTERM to all processes at once, so a program can end before the engine asks it to.
+    /// Whether this exit is harmless while the engine shuts down. Some platforms send SIGTERM to all processes at once, so a program can end before the engine asks it to.
     package var isNormalInShutdown: Bool { self.status == 0 || self.status == 128 + SIGTERM }
 
     init(_ problem: String, _ code: Int32) { self.init(description: "\(problem): \(String(cString: strerror(code)))") }

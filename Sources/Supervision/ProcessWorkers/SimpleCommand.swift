@@ -22,7 +22,7 @@ struct SimpleCommand {
         guard let words = Self.words(of: line) else { return nil }
         var rest = words[...]
         while let word = rest.first, Self.isAssignment(word) || Self.isRedirection(word) {
-            // The file can be the next word, as in `> log`.
+            // In a redirection, the file name can be a separate word, as in `> log`.
             let isOperator = Self.isRedirection(word) && word.last.map("<>&".contains) == true
             rest = rest.dropFirst(isOperator ? 2 : 1)
         }

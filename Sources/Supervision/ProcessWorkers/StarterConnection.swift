@@ -8,7 +8,7 @@ import HoldfastUtilities
 
 /// The agent's connection to its `GuardStarter`.
 struct StarterConnection {
-    /// What programs inherit from the agent. If the agent changes this, it needs a new starter.
+    /// The process state that programs inherit from the agent through the `GuardStarter` process. If this state changes, the agent must launch a new starter.
     private struct Inherited: Equatable {
         var environment = ProcessInfo.processInfo.environment
         var directory = FileManager.default.currentDirectoryPath
@@ -26,7 +26,7 @@ struct StarterConnection {
     /// The starters that have not been reaped.
     private var processes: [pid_t] = []
 
-    /// Asks the starter to fork a guard, which receives copies of the descriptors.
+    /// Asks the `GuardStarter` process to fork a guard process for a program. The guard receives copies of the descriptors.
     static func start(_ launch: Launch, socket: Int32, output: Int32, errors: Int32) async throws {
         let request = Array(try JSONEncoder().encode(launch))
         guard request.count <= GuardStarter.largestRequest else {
@@ -44,7 +44,7 @@ struct StarterConnection {
         }
     }
 
-    /// Gives the starter a moment to end before the agent does. Otherwise systemd would kill it, and log that.
+    /// Waits briefly for the `GuardStarter` process to end before the agent exits. Otherwise, systemd would kill that process and log a message about it.
     private mutating func end() {
         if let current = self.current.take() { close(current.socket) }
         for _ in 0..<100 where !self.processes.isEmpty {

@@ -6,7 +6,7 @@ import HoldfastUtilities
 final class UnfinishedLine: Sendable {
     private struct State {
         var bytes: [UInt8] = []
-        /// When the line has been unfinished for long enough.
+        /// The time at which to show the line if it is still unfinished.
         var showTime: EngineClock.Instant?
         var isShown = false
         var hasTimer = false
@@ -49,8 +49,7 @@ final class UnfinishedLine: Sendable {
         }
     }
 
-    /// Ends a line that has become too long, and returns it. Bytes that may be the beginning of a secret stay for the
-    /// next line.
+    /// Ends a line that has become too long, and returns it. If its last bytes may be the beginning of a secret, they move to the next line, so that the secret stays whole and can be hidden.
     func split() -> [UInt8] {
         let line = self.take()
         let length = KnownSecrets.safeLength(of: line)
@@ -73,7 +72,7 @@ final class UnfinishedLine: Sendable {
             state.hasTimer = false
             let safe = KnownSecrets.hide(inBytes: Array(state.bytes.prefix(KnownSecrets.safeLength(of: state.bytes))))
             var text = safe[...].visibleText(keepingColours: true).prefix(Self.longest)
-            // The last character can be incomplete.
+            // Drop an incomplete UTF-8 sequence at the end of the text.
             for _ in 0..<3 where String(validating: text, as: UTF8.self) == nil { text = text.dropLast() }
             guard !text.visibleText(keepingColours: false).isEmpty else { return nil }
             state.isShown = true

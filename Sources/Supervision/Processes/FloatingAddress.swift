@@ -3,7 +3,7 @@ import Glibc
 import HoldfastCProcess
 import HoldfastUtilities
 
-/// An IPv4 or IPv6 address that a host has only while it runs a program under a lease. The methods can block.
+/// An IPv4 or IPv6 address that is assigned to a host only while that host runs a program under a lease. The methods can block.
 package struct FloatingAddress: Codable, Sendable {
     /// The longest lifetime of the address, in seconds. It must be short, because the kernel does not count the time
     /// while the host is suspended.
@@ -43,7 +43,7 @@ package struct FloatingAddress: Codable, Sendable {
     /// added.
     fileprivate func renew(until deadline: Uptime) throws(LaunchError) -> Bool {
         try self.require(holdfast_check_link(self.device))
-        // The kernel can remove an expired address more than a second late.
+        // End the lifetime at least 1.5 s before the deadline, because the kernel can remove an expired address more than a second late.
         func lifetime() -> Int64 {
             min((deadline - .sinceBoot() - .milliseconds(1_500)).components.seconds, Self.longestLifetime)
         }
@@ -54,8 +54,7 @@ package struct FloatingAddress: Codable, Sendable {
                 holdfast_add_address(self.device, self.bytes, self.bytes.count, self.prefix, UInt32(seconds), &isNew)
             )
             wasMissing = wasMissing ?? isNew
-            // Repeat if the lifetime is now too long. This happens if this process was frozen after it had read the
-            // clock.
+            // Repeat if the lifetime that was just set is now too long for the deadline. This happens if this process was suspended after it had read the clock.
             if lifetime() == seconds { return wasMissing == true }
         }
         if wasMissing != nil || .sinceBoot() >= deadline { self.remove() }
@@ -78,8 +77,7 @@ package struct FloatingAddress: Codable, Sendable {
     }
 }
 
-/// Renews a floating address for a guard. It uses another thread, because the guard must not wait for the kernel's
-/// network lock.
+/// Keeps renewing a floating address in a program's guard process. It uses another thread, because the guard must stop the program on time, and so must not wait for the kernel's network lock.
 struct AddressKeeper {
     private static let announcementCount = 3
 
@@ -93,7 +91,7 @@ struct AddressKeeper {
     /// Adds the address. This starts no thread, so the guard can still fork.
     init(_ address: FloatingAddress, until deadline: Uptime) throws(LaunchError) {
         (self.address, self.deadline) = (address, deadline)
-        // Another program may have left the address behind without a lifetime.
+        // Remove the address first, because another program may have added it permanently, without a lifetime.
         address.remove()
         guard try address.renew(until: deadline) else {
             throw LaunchError("the lease is too short for an address: use at least 10 s")

@@ -1,11 +1,10 @@
 import FoundationEssentials
 package import Glibc
 
-/// A message from a supervisor to the guard of a running program.
+/// A message from a supervisor (an agent or `lease run`) to the guard process that has started a program.
 package enum GuardRequest: Codable, Sendable {
     case event(StopRules.Event)
-    /// Asks the guard to send a signal to the first process. Only the guard, as the parent, can be sure that the id
-    /// still refers to that process.
+    /// Asks the guard to send a signal to the program's first process. Only the guard, as its parent, can be sure that the process id has not been reused.
     case signal(Int32)
     /// `lease run` has received a signal. If `isForGroup` is true, all processes in its process group have received it
     /// too.
@@ -16,11 +15,11 @@ package enum GuardRequest: Codable, Sendable {
 
 /// A message from a guard to its supervisor, which is an agent or `lease run`.
 package enum GuardReport: Codable, Sendable {
-    /// The first process runs. If the guard is killed, the supervisor must remove the socket.
+    /// The program's first process has started. If the guard is killed later, the supervisor must remove the file at `notifySocket`.
     case started(pid_t, notifySocket: String?)
     /// The text of a message of sd_notify(3).
     case notification(String)
-    /// A deadline has passed, so the program is being stopped.
+    /// The program's lease was not extended in time, so the guard is stopping the program.
     case late
     /// No process of the program is left.
     case ended(ProgramOutcome)
@@ -32,7 +31,7 @@ package struct ProgramOutcome: Codable, Sendable {
     package var termination: Termination?
     /// How long the first process has run.
     package var runTime = Duration.zero
-    /// Whether a deadline had passed before all processes had ended.
+    /// Whether a deadline for stopping the program, which comes from its lease, passed while any of its processes still ran.
     package var isLate = false
     /// Set if the guard had to kill processes.
     package var killCause: StopRules.KillCause?
@@ -66,8 +65,7 @@ package struct MessageSocket: Sendable {
     /// Whether a complete message has already been read.
     var hasMessage: Bool { self.unread.contains(UInt8(ascii: "\n")) }
 
-    /// Returns up to `limit` complete messages. If there are none, reads once first. Returns `nil` if the other process
-    /// has ended.
+    /// Returns up to `limit` complete messages. If none is buffered, first reads from the socket once. Returns `nil` if the other process has ended.
     package mutating func receive<Message: Decodable>(_: Message.Type, limit: Int = .max) -> [Message]? {
         if !self.hasMessage {
             guard let bytes = readBytes(from: self.descriptor) else { return nil }

@@ -2,12 +2,11 @@ import Glibc
 import HoldfastCProcess
 import HoldfastUtilities
 
-/// A program as its guard sees it. Starts the program, carries out the `StopRules`, and reports to the supervisor.
+/// The main logic of a guard, which is the helper process that runs one program. Starts the program, carries out the `StopRules`, and reports to the supervisor (an agent or `lease run`).
 ///
 /// The guard must block all signals. This type never waits for the supervisor while the program runs.
 package struct GuardedProgram {
-    /// `poll` does not count the time while the machine is suspended, so it must not wait longer than this for a
-    /// deadline.
+    /// The longest single wait in `poll` while the program has a deadline. `poll` does not count the time while the machine is suspended, so a longer wait could miss the deadline.
     private static let longestPause = Duration.milliseconds(500)
 
     private let firstProcess: pid_t
@@ -18,7 +17,7 @@ package struct GuardedProgram {
     private var hasSupervisor = true
     private let notifications: NotifySocket?
     private let childEvents = holdfast_child_events()
-    /// Nil if the program has no deadlines. The guard then searches only when it must send signals.
+    /// The program's processes, as found by periodic searches. Nil if the program has no deadlines. The guard then searches only when it must send signals.
     private var known: KnownProcesses?
     private var address: AddressKeeper?
     private var hasKilledKnown = false
@@ -44,7 +43,7 @@ package struct GuardedProgram {
         supervisor = program.supervisor
     }
 
-    /// Starts the program. If that fails or is too late, reports the outcome and returns nil.
+    /// Starts the program. If that fails, or its deadline has already passed, reports the outcome and returns nil.
     private init?(_ launch: Launch, supervisor: MessageSocket) {
         let notifications = launch.usesNotifications ? NotifySocket() : nil
         var outcome = ProgramOutcome()
@@ -87,7 +86,7 @@ package struct GuardedProgram {
             }
         case .received(let number, let isForGroup):
             let isStop = number == SIGTERM || number == self.rules.options.signal && !isForGroup
-            // If only background jobs are left, the exit status of the first process must not hide their interruption.
+            // If the first process has exited with 0 and the signal now interrupts its background jobs, report the signal. The status 0 would suggest that the whole command has succeeded.
             if isStop || number == SIGINT, self.outcome.termination == .exited(0) {
                 self.outcome.termination = .signalled(number)
             }
@@ -106,7 +105,7 @@ package struct GuardedProgram {
                 kill(process.id, number)
             }
         }
-        // An interrupted script does not end its background jobs, and these jobs ignore SIGINT.
+        // Make sure that background jobs are stopped if the interrupt ends the script. The shell does not end these jobs, and they ignore SIGINT.
         if isInterrupt { self.handle(.interrupted) }
     }
 
@@ -131,14 +130,14 @@ package struct GuardedProgram {
         self.searchResult = nil
         guard self.reap() else {
             self.address?.remove()
-            // The last messages can explain a failure.
+            // Forward the program's last sd_notify(3) messages, because they can explain a failure.
             for _ in 0..<16 where self.canReport { self.forwardNotification() }
             NotifySocket.remove(self.notifications?.path)
             (self.outcome.killCause, self.outcome.leftBehind) = (self.rules.killCause, self.rules.leftBehind)
             self.supervisor.send(GuardReport.ended(self.outcome))
             return nil
         }
-        // A request can postpone a deadline that has passed while the guard was busy.
+        // Read the supervisor's requests before checking the deadlines. A request may postpone a deadline that has passed while the guard was busy.
         if self.hasSupervisor, self.supervisor.hasMessage || self.isSupervisor(readyFor: POLLIN) {
             return self.receive()
         }
@@ -147,13 +146,13 @@ package struct GuardedProgram {
         if let deadline = self.rules.deadlines?.kill { self.address?.keep(until: deadline) }
         if self.rules.isLate, !exchange(&self.outcome.isLate, with: true) {
             if self.canReport { self.supervisor.send(GuardReport.late) }
-            // Find the newest processes before they must be killed.
+            // Search for the program's processes again now, so that the newest ones are known when they must be killed.
             self.known?.requestSearch()
         }
         let isSearching = self.known.map { $0.nextSearch <= .sinceBoot() } ?? false
         if isSearching { self.searchResult = self.known?.continueSearch() }
 
-        // While the supervisor does not read, notifications stay in their socket.
+        // If the supervisor is not reading the guard's reports, leave the program's sd_notify(3) messages unread, because forwarding them would block.
         let canReport = self.canReport
         var events = [
             pollfd(fd: self.childEvents, events: Int16(POLLIN), revents: 0),
@@ -188,8 +187,7 @@ package struct GuardedProgram {
             return
         }
         self.address?.beginRemoval()
-        // Kill the known processes before the search, which is slow while they compete with the guard for the
-        // processor.
+        // Kill the known processes before searching for others. A search is slow while these processes compete with the guard for the processor.
         var killedGroups: Set<pid_t> = []
         if !exchange(&self.hasKilledKnown, with: true) {
             if self.outcome.termination == nil { self.killWithGroup(self.firstProcess, &killedGroups) }
@@ -233,7 +231,7 @@ package struct GuardedProgram {
     /// Whether a report can be sent without blocking.
     private var canReport: Bool { self.isSupervisor(readyFor: POLLOUT) }
 
-    /// Whether the socket has this event of `poll`, or is closed.
+    /// Whether the socket to the supervisor is ready for this event of `poll`, or is closed.
     private func isSupervisor(readyFor event: Int32) -> Bool {
         var request = pollfd(fd: self.supervisor.descriptor, events: Int16(event), revents: 0)
         return poll(&request, 1, 0) > 0

@@ -1,9 +1,8 @@
 package import Glibc
 
-// The functions with which a supervisor starts a guard, and with which both set up their connection.
+// The functions with which an agent or `lease run` starts a helper process, and with which both sides set up their connection.
 
-/// Starts this program's own file under another name, with all signals blocked. Returns the process id, or nil and
-/// `errno`.
+/// Starts the current executable again under another process name, with all signals blocked. Returns the process id, or nil and `errno`.
 ///
 /// The new process inherits `descriptor`, and receives its number as the only argument.
 package func startOwnProgram(as name: String, passing descriptor: Int32) -> pid_t? {
@@ -26,7 +25,7 @@ package func startOwnProgram(as name: String, passing descriptor: Int32) -> pid_
     return error == 0 ? process : nil
 }
 
-/// Returns two connected sockets that `exec` closes, or nil and `errno`.
+/// Returns two connected sockets with the close-on-exec flag. On failure, returns nil and sets `errno`.
 package func socketPair(keepsMessagesApart: Bool = false) -> (own: Int32, other: Int32)? {
     var ends: [Int32] = [0, 0]
     let type = keepsMessagesApart ? SOCK_SEQPACKET : SOCK_STREAM

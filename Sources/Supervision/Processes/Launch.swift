@@ -3,7 +3,7 @@ package import Glibc
 import HoldfastCProcess
 package import HoldfastUtilities
 
-/// Why a guard cannot start or keep a program, with the remedy.
+/// Why a guard process cannot start a program or keep it running, and what to do about it.
 package struct LaunchError: Error, CustomStringConvertible {
     package let description: String
 
@@ -13,8 +13,7 @@ package struct LaunchError: Error, CustomStringConvertible {
 
 /// Everything that a guard needs to run one program.
 package struct Launch: Codable, Sendable {
-    /// The directory, user and limits of a program that runs separately from its supervisor. The command of `lease run`
-    /// has none, because it takes the place of its supervisor.
+    /// The working directory, user and limits of a program that does not share them with its supervisor. The command of `lease run` has no `Isolation`, because it must behave as if the user had started it directly.
     package struct Isolation: Codable, Sendable {
         let directory: String?
         let user: String?
@@ -31,7 +30,7 @@ package struct Launch: Codable, Sendable {
         "NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "LISTEN_PID", "LISTEN_PIDFDID", "LISTEN_FDS",
         "LISTEN_FDNAMES", "JOURNAL_STREAM",
     ]
-    /// The variables of systemd.exec(5) and of a log-in that name paths which only the supervisor's user can use.
+    /// The environment variables, set by systemd or at log-in, with paths that only the supervisor's user can access.
     private static let privateVariables = [
         "RUNTIME_DIRECTORY", "STATE_DIRECTORY", "CACHE_DIRECTORY", "LOGS_DIRECTORY", "CONFIGURATION_DIRECTORY",
         "CREDENTIALS_DIRECTORY",
@@ -42,7 +41,7 @@ package struct Launch: Codable, Sendable {
 
     /// The arguments as bytes, because they do not have to be UTF-8.
     private let arguments: [Data]
-    /// Variables in addition to those of the guard.
+    /// The environment variables that the program gets in addition to those of its guard process.
     private let environment: [String: String]
     private let isolation: Isolation?
     let stopping: StopRules.Options
@@ -81,7 +80,7 @@ package struct Launch: Codable, Sendable {
         if let isolation = self.isolation { user = try Self.enter(isolation) }
         if let notifySocket { setenv("NOTIFY_SOCKET", notifySocket, 1) }
         for (name, value) in self.environment { setenv(name, value, 1) }
-        // A shell starts background jobs with SIGINT and SIGQUIT ignored.
+        // Make sure that the program does not inherit its stop signal as ignored. For example, a shell starts background jobs with SIGINT and SIGQUIT ignored.
         signal(self.stopping.signal, SIG_DFL)
         let arguments: [UnsafeMutablePointer<CChar>?] =
             self.arguments.map { strdup($0.map { CChar(truncatingIfNeeded: $0) } + [0]) } + [nil]
@@ -114,8 +113,7 @@ package struct Launch: Codable, Sendable {
             setenv("PWD", FileManager.default.currentDirectoryPath, 1)
         }
         for name in Self.supervisorVariables { unsetenv(name) }
-        // A `lease run` inside the program must not act as the main process of a systemd unit, because it would then
-        // report a standby as ready.
+        // Name the guard as the unit's main process, so that a `lease run` inside the program does not take that role. It would otherwise report the program as ready while it only waits for its lease.
         setenv("SYSTEMD_EXEC_PID", "\(getpid())", 1)
         if let mask = isolation.fileMask { umask(mask) }
         if let limit = isolation.fileLimit {

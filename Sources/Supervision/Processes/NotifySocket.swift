@@ -5,7 +5,7 @@ import HoldfastCProcess
 package enum ServiceMessage: Equatable, Sendable {
     case ready, watchdog, watchdogTrigger
     case status(String)
-    /// Zero turns the watchdog off.
+    /// The program sets a new timeout for its watchdog. Zero turns the watchdog off.
     case watchdogTime(Duration)
     case extendTimeout(Duration)
 
@@ -34,7 +34,7 @@ package enum ServiceMessage: Equatable, Sendable {
 /// The socket has a path, because some programs cannot use an abstract address. All users can reach the socket, because
 /// many programs change their user.
 package struct NotifySocket {
-    /// The limit of systemd, in bytes.
+    /// The maximum size of a message in bytes, which is the same as in systemd.
     private static let largestMessage = 4_096
 
     let descriptor = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
@@ -77,7 +77,7 @@ package struct NotifySocket {
     func receive(firstProcess: pid_t?, others: some Sequence<Descendant>) -> String? {
         var (bytes, sender) = ([UInt8](repeating: 0, count: Self.largestMessage), holdfast_attachments())
         let count = holdfast_receive_message(self.descriptor, &bytes, Self.largestMessage, &sender)
-        // `systemd-notify` waits until the descriptor of its barrier is closed.
+        // Close any descriptors that came with the message. `systemd-notify` sends one, and waits until the receiver has closed it.
         for descriptor in [sender.descriptors.0, sender.descriptors.1, sender.descriptors.2] where descriptor >= 0 {
             close(descriptor)
         }
@@ -87,7 +87,7 @@ package struct NotifySocket {
     }
 
     private static func isAmong(_ processes: some Sequence<Descendant>, _ sender: holdfast_attachments) -> Bool {
-        // As root, `systemd-notify` sends the id of its parent, which can be the guard.
+        // Accept the guard's own process id. As root, `systemd-notify` sends the id of its parent, which can be the guard.
         if sender.process == getpid() { return true }
         var users: Set<uid_t?> = [getuid()]
         for process in processes {

@@ -1,10 +1,9 @@
 import Glibc
 package import HoldfastUtilities
 
-/// The description of a service that `lease run`, program files and `Program` share, with the rules for its values.
+/// The options for starting, checking and stopping a service, with their validation. `lease run`, program files and `Program` all use this type.
 ///
-/// Messages name each option by its key in a program file. The parameter `spell` of a method converts this key to the
-/// name that the user has written.
+/// Messages name each option by its key in a program file. The parameter `spell` of a method converts this key to the name that the user has written.
 package struct ServiceOptions: Sendable {
     /// The number of the stop signal. Nil if the user has named an unknown one.
     package var stopSignal: Int32?
@@ -13,11 +12,11 @@ package struct ServiceOptions: Sendable {
     package var stopTimeout: Duration?
     /// The time in which the service must become ready. Nil means no limit.
     package var startTimeout: Duration?
-    /// The interval and the time limit of the probe.
+    /// The interval between health checks, which is also the time limit of each check.
     package var probeInterval = ProbeRules.defaultInterval
     package var address: String?
     package var device: String?
-    /// Nil if there is no lease, or if an `Election` determines its terms.
+    /// The terms of the service's lease. Nil if there is no lease, or if an `Election` determines its terms.
     package var lease: ServiceLease?
 
     package static let defaultStartTimeout = Duration.seconds(30)

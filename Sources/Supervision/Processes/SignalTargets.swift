@@ -12,12 +12,11 @@ struct SignalTargets {
     /// The processes that have got the signal, or will get it soon.
     private var chosen: Set<pid_t> = []
     private var signalled: Set<pid_t> = []
-    /// The shells whose commands were chosen.
+    /// The shells whose child processes get the signal directly, because the shell would not forward it.
     private var passedShells: Set<pid_t> = []
-    /// The shells whose later commands get no signal, because a trap may have started them.
+    /// The shells that may have a trap. Commands that they start after the stop has begun get no signal, because these may be the trap's own clean-up.
     private var shellsWithTraps: Set<pid_t> = []
-    /// The shells below other programs, as of the latest search. A launcher such as `npm run` forwards the signal to
-    /// its shell.
+    /// The shells that another process of the program has started, as of the latest search. They are watched because a launcher such as `npm run` forwards the signal to its shell, whose commands then need it too.
     private var watchedShells: [pid_t: (shell: Shell, children: Set<pid_t>)] = [:]
     private var consumersSparedUntil = Uptime.zero
     private var hasSparedConsumer = false
@@ -35,7 +34,7 @@ struct SignalTargets {
         return programs.isEmpty ? [first] : programs.sorted()
     }
 
-    /// Returns the processes that get the signal at the beginning of a stop. They include all of `roots`.
+    /// Returns the processes that get the signal at the beginning of a stop. The result includes all of `roots`.
     mutating func begin(with roots: [pid_t], in processes: [Descendant], now: Uptime) -> [pid_t] {
         for process in processes {
             guard let shell = process.shell, shell.swallows(self.signal) else { continue }
@@ -46,13 +45,13 @@ struct SignalTargets {
         return roots + self.next(adding: [], in: processes, now: now)
     }
 
-    /// Returns the further processes that get the signal now. No program is returned twice.
+    /// Returns the additional processes that get the signal now, after a new search. No program is returned twice.
     mutating func next(adding orphans: [pid_t], in processes: [Descendant], now: Uptime) -> [pid_t] {
         self.chosen.formUnion(orphans)
         var stillWatched: [pid_t: (shell: Shell, children: Set<pid_t>)] = [:]
         for process in processes {
             guard let shell = process.shell else {
-                // A shell has survived the signal, and has replaced itself with another program.
+                // If this process was a shell in an earlier search, it has survived the signal and replaced itself with another program. That program needs the signal again.
                 if !process.isZombie, self.passedShells.remove(process.id) != nil { self.signalled.remove(process.id) }
                 continue
             }
@@ -62,7 +61,7 @@ struct SignalTargets {
                 self.signalled.insert(process.id)
                 self.chosen.insert(process.id)
             } else if earlier != nil, shell.ignores(self.signal), self.isOnlyChildOfLauncher(process, in: processes) {
-                // Nothing shows whether an ignored signal was forwarded, so assume that it was.
+                // This shell ignores the signal, so `/proc` cannot show whether its launcher has forwarded it. Assume that the launcher has.
                 self.chosen.insert(process.id)
             }
             if self.chosen.contains(process.id) {
@@ -76,14 +75,14 @@ struct SignalTargets {
         return self.dueProcesses(in: processes, now: now)
     }
 
-    /// Marks the children of a shell to get the signal. Does nothing if its script has a trap that can forward it.
+    /// Chooses the children of a shell to get the signal. Does nothing if the shell's script has a trap that can forward the signal.
     private mutating func passOver(_ process: Descendant, in processes: [Descendant]) {
         guard let shell = process.shell, !self.shellsWithTraps.contains(process.id) else { return }
-        // With a trap for its exit, bash catches SIGTERM.
+        // Also check SIGTERM, because bash catches it if the script has an `EXIT` trap.
         if shell.catches(self.signal) || shell.catches(SIGTERM) { self.shellsWithTraps.insert(process.id) }
         guard !shell.handles(self.signal) else { return }
         self.passedShells.insert(process.id)
-        // A shell that waits for a background job either runs its trap, or ends and leaves that job as an orphan.
+        // Skip background jobs if the shell catches the signal. The shell then either runs its trap, or ends and leaves the job as an orphan, which gets the signal later.
         for child in processes where child.parent == process.id {
             if !(child.isBackgroundJob && shell.catches(self.signal)) { self.chosen.insert(child.id) }
         }

@@ -13,7 +13,7 @@ package struct StopRules {
         package let signalsAll: Bool
         /// The time from the stop signal until SIGKILL. Nil means no limit.
         let timeLimit: Duration?
-        /// Whether background jobs may continue after the first process has exited by itself.
+        /// Whether background jobs may continue after the program's first process has exited by itself.
         let waitsForJobs: Bool
 
         package init(signal: Int32, signalsAll: Bool, timeLimit: Duration?, waitsForJobs: Bool) {
@@ -33,7 +33,7 @@ package struct StopRules {
         case deadlines(ProgramDeadlines)
         /// The program has asked for this much time with `EXTEND_TIMEOUT_USEC`.
         case extend(Duration)
-        /// The supervisor has ended, or does not wait any longer.
+        /// Kill the program now, because the supervisor has ended or does not wait any longer.
         case kill
     }
 
@@ -44,11 +44,11 @@ package struct StopRules {
 
     /// A search for shells ends after this many processes, so that it does not delay the stop of a large program.
     static let longestSearch = 64
-    /// After the end of the first process, others such as `tee` get this time to end without a signal.
+    /// After the program's first process has ended, its other processes, such as `tee`, get this much time to end before they receive the stop signal.
     private static let signalDelay = Duration.milliseconds(100)
     /// If the first process of a worker ends by itself, the others are killed after this time.
     private static let killDelay = Duration.seconds(2)
-    /// The time in which the guard of a killed `lease run` can revoke its leases.
+    /// How long the guard process of a nested `lease run` may keep running to revoke its leases, after that `lease run` was killed.
     private static let revokeTime = Duration.seconds(1)
 
     let options: Options
@@ -66,7 +66,7 @@ package struct StopRules {
     private(set) var leftBehind: String?
     private var hasEndedByItself = false
     package private(set) var isStopping = false
-    /// Whether a deadline has passed while the program was running.
+    /// Whether a deadline for stopping the program, which comes from its lease, has passed while the program was running.
     package private(set) var isLate = false
 
     package init(_ options: Options, firstProcess: pid_t, deadlines: ProgramDeadlines?) {
@@ -116,8 +116,7 @@ package struct StopRules {
         return process.isGuard || hasTime && process.name == ProcessTree.leaseGuard
     }
 
-    /// Returns the stop signals that are due. Reads only as many of `processes` as necessary, which must begin with the
-    /// direct children.
+    /// Returns the stop signals that are due, each with its target. `processes` must begin with the direct children. This method reads only as many of its elements as necessary.
     package mutating func stopSignals(for processes: some Sequence<Descendant>, now: Uptime) -> [(
         process: pid_t, signal: Int32
     )] {
@@ -129,7 +128,7 @@ package struct StopRules {
             due = self.targets.begin(with: all.map(\.id), in: [], now: now)
         } else if let end = self.firstEndedAt {
             guard now >= end + Self.signalDelay else { return [] }
-            // Signal only orphans, because a server usually stops its own processes in a certain order.
+            // Signal only processes whose parent has ended. A server that still runs usually stops its own child processes in a certain order.
             let found = Self.nearest(processes)
             self.noteLeftovers(in: found)
             due = self.targets.next(adding: found.filter(\.isChild).map(\.id), in: found, now: now)
@@ -139,11 +138,11 @@ package struct StopRules {
             due = self.targets.needsSearches ? self.targets.next(adding: [], in: Self.nearest(processes), now: now) : []
         }
         self.signalledAt = self.signalledAt ?? now
-        // A stopped process would not handle the signal without SIGCONT.
+        // Also send SIGCONT, because a suspended process would not handle the stop signal.
         return due.flatMap { [($0, self.options.signal), ($0, SIGCONT)] }
     }
 
-    /// The direct children, and the descendants after them up to `longestSearch`.
+    /// Returns all direct children, followed by further descendants until the list has `longestSearch` processes.
     static func nearest(_ processes: some Sequence<Descendant>) -> [Descendant] {
         processes.enumerated().prefix { $1.isChild || $0 < Self.longestSearch }.map(\.element)
     }

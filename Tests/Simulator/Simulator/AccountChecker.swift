@@ -1,12 +1,12 @@
 import HoldfastLeases
 
-/// Checks that a rotation keeps the old token of an account for the stated time, and at most a second longer.
+/// Checks that after an account's secret token is replaced, the old token stays valid for the requested time, and at most a second longer.
 struct AccountChecker {
     private(set) var version: UInt64 = 0
-    /// When the old token of each account ends, in milliseconds of global time.
+    /// When the old secret token of each account stops being valid, in milliseconds of global time.
     private var ends: [String: UInt64] = [:]
 
-    /// Returns how many old tokens have ended.
+    /// Advances global time to `now`, and returns how many replaced account tokens have expired.
     mutating func advance(from old: GlobalTime, to now: GlobalTime) -> Int {
         guard old.milliseconds / 1_000 < now.milliseconds / 1_000 else { return 0 }
         let ended = self.ends.filter { $0.value < now.milliseconds }.keys
@@ -15,7 +15,7 @@ struct AccountChecker {
         return ended.count
     }
 
-    /// Checks the result of a command that gives an account a new token, and keeps the old one until `end`.
+    /// Checks the result of a command that gives an account a new secret token and keeps the old token valid until `end`.
     mutating func rotated(_ name: String, until end: GlobalTime?, basedOn version: UInt64, _ result: OperationResult)
         throws(Violation)
     {

@@ -9,24 +9,23 @@ struct LeaseChecker {
     struct HeldLease {
         var holder: Holder
         var token: FencingToken
-        /// The latest end that was granted to the holder. If the lease is in a session, the end of the session counts
-        /// instead.
+        /// The latest expiry time that was granted to the holder. If the lease belongs to a session, the session's expiry time applies instead.
         var end: GlobalTime
         var isRevoking = false
-        /// The lease of the session to which this lease belongs.
+        /// The session to which this lease belongs. A session is itself a lease, and extending it extends all leases in it.
         var session: LeaseKey?
         var priority: UInt8 = 0
-        /// False while pins do not protect a grant to a candidate.
+        /// False if the lease was granted to a waiting client that has not claimed or extended it since. Until then, pins do not keep the lease from expiring.
         var isConfirmed = true
     }
 
     /// A client that waits for a lease.
     private struct Candidate {
         var holder: Holder
-        /// The end of the candidacy, or nil if it lasts as long as the session.
+        /// When the client stops waiting for the lease, or nil if it waits as long as its session lasts.
         var end: GlobalTime?
         var priority: UInt8
-        /// The token that the holder's session had at the time of the claim.
+        /// The fencing token that the holder's session had at the time of the claim.
         var sessionToken: FencingToken?
         var isStandby: Bool
     }
@@ -36,7 +35,7 @@ struct LeaseChecker {
     private var pins: [LeaseKey: Set<String>] = [:]
     /// The candidates for each lease, in the order in which they began to wait.
     private var candidates: [LeaseKey: [Candidate]] = [:]
-    /// The sessions that were revoked. The leases in them end before their time has passed.
+    /// The sessions that were revoked. The leases in them may end before their expiry time.
     private var revokedSessions: Set<LeaseKey> = []
     private var lastToken = FencingToken(0)
     /// The first result of each operation. Results that `LeaseState` does not store are not included.
@@ -49,8 +48,7 @@ struct LeaseChecker {
     /// The value of `LeaseBatch.durationPercent` in the current log entry. Extensions are granted for this percentage
     /// of the requested duration.
     private var durationPercent: UInt64 = 100
-    /// The tokens of leases that were revoked by the holder or by force. These leases can end before the granted time
-    /// has passed.
+    /// The fencing tokens of leases that were revoked by the holder or by force. These leases can end before their expiry time.
     private var revokedEarly: Set<FencingToken> = []
     /// The `LeaseBatch.version` of the current log entry.
     private var entryVersion: UInt8 = 0
@@ -146,10 +144,9 @@ struct LeaseChecker {
 
     private func end(of lease: HeldLease) -> GlobalTime { lease.session.flatMap { self.held[$0]?.end } ?? lease.end }
 
-    /// Checks the ends of leases whose session was revoked, and the grants to candidates that follow them.
+    /// Checks and removes the leading `events` that end a lease whose session was revoked. Also checks that each such lease then goes to the right waiting client.
     ///
-    /// - Parameter isExpiry: whether the time of leases may also have passed. Such leases end at the beginning of a log
-    ///   entry, before the operations.
+    /// - Parameter isExpiry: whether to accept expired leases too. Leases expire at the beginning of a log entry, before its operations.
     private mutating func takeEnds(
         _ events: inout ArraySlice<LeaseEvent>,
         isExpiry: Bool,
@@ -168,7 +165,7 @@ struct LeaseChecker {
         }
     }
 
-    /// Whether the event can report that the time of a lease has passed.
+    /// Whether the event can mean that `lease` has expired.
     private func isExpiry(_ event: LeaseEvent, of lease: HeldLease) -> Bool {
         guard self.globalTime > self.end(of: lease) else { return false }
         return switch event {
@@ -184,7 +181,7 @@ struct LeaseChecker {
         return self.held[session]?.token == candidate.sessionToken
     }
 
-    /// Checks that a lease that has ended is granted to the best candidate, if there is one.
+    /// Checks that a lease that has ended is granted to the best of the waiting clients, if there are any.
     private mutating func takeGrant(
         of key: LeaseKey,
         _ events: inout ArraySlice<LeaseEvent>,
@@ -236,7 +233,7 @@ struct LeaseChecker {
         return session
     }
 
-    /// Separates a lease from its session. It keeps the end that it has now.
+    /// Separates a lease from its session. The lease keeps its current expiry time.
     private mutating func removeFromSession(_ key: LeaseKey) {
         guard var lease = self.held[key] else { return }
         lease.end = self.end(of: lease)
@@ -244,7 +241,7 @@ struct LeaseChecker {
         self.held[key] = lease
     }
 
-    /// Called when a session has ended. Only pinned leases remain.
+    /// Checks that all leases of a session that has ended have ended too, except pinned leases, which continue without a session.
     private mutating func sessionEnded(_ session: LeaseKey) throws(Violation) {
         self.totals[.sessionEnds] += 1
         for (key, lease) in self.held where lease.session == session {
@@ -397,11 +394,9 @@ struct LeaseChecker {
         }
     }
 
-    /// Throws unless a repeated operation has the same result as the first time. After its `notAfter`, the result can
-    /// also be `expired` or `forgotten`.
+    /// Throws unless a repeated operation has the same result as the first time. After the operation's deadline `notAfter`, the result can also be `expired` or `forgotten`.
     ///
-    /// This does not check whether the operation has changed the state a second time. Other checks do that, for example
-    /// `compare`.
+    /// This does not check whether the operation has changed the state a second time. Other checks do that, for example `compare`.
     private func repeated(
         _ operation: LeaseOperation,
         _ first: OperationResult,
@@ -523,8 +518,7 @@ struct LeaseChecker {
     }
 }
 
-/// Checks that at most one holder acts on each lease at the same time. Several clients can be the same holder. They
-/// then count as one holder.
+/// Checks that at most one holder acts on each lease at the same time. Clients that claim under the same holder identity count as one holder.
 ///
 /// Each client decides with its own clock how long it acts as the holder.
 struct ActiveHolders {
@@ -535,7 +529,7 @@ struct ActiveHolders {
         self.ends[key, default: [:]][holder] = max(end, self.ends[key]?[holder] ?? 0)
     }
 
-    /// Removes a holder. Called when a client with this name begins to revoke the lease.
+    /// Records that `holder` no longer acts on the lease. Called when a client with this name begins to revoke the lease.
     mutating func remove(_ key: LeaseKey, _ holder: Holder) { self.ends[key]?[holder] = nil }
 
     /// Removes the holders of a lease that was revoked early, by its holder or by force.

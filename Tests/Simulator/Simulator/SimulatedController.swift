@@ -13,12 +13,12 @@ final class SimulatedController {
         var operation: LeaseOperation
     }
 
-    /// Outcomes that have reached a `ReplyReceiver` or the completion of a call.
+    /// The outcome of an operation that the simulation must still pass on. A `ReplyReceiver` or the completion handler of a call has received it.
     enum Delivery {
         case toOutbox([IndexedOutcome])
         case toFollower(Int, LeaseResponse)
         case toClient(ClientOperation, OperationOutcome)
-        /// The outcome of the read that must bring the replica up to date before the operation is checked again.
+        /// The outcome of a read that brings an outdated controller up to date. The controller then checks the client's operation again.
         case afterRead(ClientOperation, OperationOutcome)
     }
 
@@ -32,18 +32,18 @@ final class SimulatedController {
     var startCount = 0
     /// Whether the controller has lost its disk, or was switched off after its removal. It never starts again.
     var isGone = false
-    /// The last committed entry that each other controller has acknowledged to this one.
+    /// For each other controller, the index of the last committed entry that it has reported to this controller as stored.
     var acknowledged: [ServerID: LogIndex] = [:]
     /// An earlier state of the disk, and the value of `startCount` at that time.
     var diskCopy: (state: DurableState, startCount: Int)?
 
-    // The disk
+    // The state of the disk
     var isDiskBusy = false
     /// The disk completes no write before this time.
     var hungUntil: UInt64 = 0
     /// When a proposal last failed because of a transfer of the leadership.
     var lastFailedProposal: UInt64 = 0
-    /// When the write of the latest vote ends. Messages and other writes wait until then.
+    /// When the disk finishes writing the latest Raft vote. Messages and other writes wait until then.
     var savingUntil: UInt64 = 0
     /// The longest time that a write can take, in milliseconds.
     var diskLatency: UInt64 = 2
@@ -52,13 +52,13 @@ final class SimulatedController {
     /// Whether a write has failed. If so, the node must halt. It must not halt for any other reason.
     var isFailing = false
 
-    // What the simulation last read from the node
+    // The values that the simulation last read from the node
     var timer: UInt64 = .max
     var commitIndex: LogIndex = 0
     var lastApplied: LogIndex = 0
     var ledTerm: Term = 0
 
-    // The work of the lease manager and the lease transport
+    // The state that the lease manager and the lease transport keep in a real controller
     var outbox = Outbox(seed: 0)
     var requests = PendingRequests(firstID: 0)
     /// The lock is never contended. It only lets `Sendable` closures add elements.
@@ -66,9 +66,9 @@ final class SimulatedController {
     /// The virtual time of the next `Simulation.Event.deadline`.
     var nextDeadline = UInt64.max
 
-    // The work of a leader
+    // The state that only a leader uses
     var operations = OperationQueue<Submission>()
-    /// How many outcomes are missing for each request of a follower.
+    /// For each request that a follower has forwarded, how many of its operations still have no outcome.
     var missingOutcomes: [UInt64: Int] = [:]
     var proposer = Proposer(operationLimit: 1)
     /// The virtual time of the next call of `Simulation.tick`, which can propose an empty entry.
@@ -92,8 +92,7 @@ struct SimulatedClient {
         var key: LeaseKey
         var until: UInt64
         var token: FencingToken
-        /// The version of the client's session when the cluster confirmed the lease. Nil if the lease has a time limit
-        /// of its own.
+        /// The version that the client's session had when the cluster confirmed this lease. The version changes if the session loses a lease. Nil if the lease is not in a session.
         var sessionVersion: UInt64?
     }
 
@@ -108,8 +107,7 @@ struct SimulatedClient {
         var rejections = 0
         /// The index of the controller that receives the next attempt.
         var target: Int
-        /// The earlier operation that `operation` asks about, if `operation` is a `resolve`. Nil for all other
-        /// operations.
+        /// If `operation` is a `resolve`, the earlier operation whose outcome it asks for. Otherwise nil.
         var resolves: LeaseOperation?
     }
 

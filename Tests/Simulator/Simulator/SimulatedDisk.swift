@@ -175,7 +175,7 @@ extension Simulation {
         }
         controller.isDiskBusy = false
         controller.savingUntil = 0
-        // Peers notice the end of a process, but not a power cut.
+        // Notify only about half of the other controllers. In reality, they notice when a process ends, but not when its machine loses power.
         for peer in self.controllers where self.random.chance(permille: 500) {
             self.queue.schedule(
                 .node(peer.index, startCount: peer.startCount, .peerStopped(controller.server.id)),

@@ -37,7 +37,7 @@ extension Simulation {
             unresolved.flatMap { lost in lost.command.key.map { .resolve($0, lost.id, notAfter: lost.notAfter) } }
             ?? self.command(of: index)
         if case .revoke(let key, let holder?, _) = command {
-            // The end of a session is also the end of all leases in it.
+            // When a session ends, all leases in it end too.
             let ended = self.clients[index].leases.filter { $0.key == key || key.isSession && $0.sessionVersion != nil }
             self.clients[index].leases.removeAll { lease in ended.contains { $0.key == lease.key } }
             self.leases.holders.remove(key, holder)
@@ -70,7 +70,7 @@ extension Simulation {
                 ? .changeAccount(key.name, to: account, version: version)
                 : .rotateToken(key.name, to: account, oldHash: "old", milliseconds: duration, version: version)
         }
-        // Half of the clients with an instance also have a session.
+        // Three of the six clients that can have an instance id also use a session, which extends all their leases at once.
         if index < 3, let instance = client.name.instance {
             let session = LeaseKey(namespace: LeaseNamespace.session, model: key.model, name: instance)
             switch self.random.below(100) {
@@ -130,7 +130,7 @@ extension Simulation {
             self.sleep(index, self.random.pick(20...400))
         case .never:
             self.clients[index].current?.rejections += 1
-            // Half of the clients rely on the first rejection, so the operation must not be applied later.
+            // Half of the clients give up if their first attempt is rejected. This tests that a rejected operation is never applied later.
             if index % 2 == 1, current.attempts == 1 { return try self.giveUp(index) }
             self.sleep(index, self.random.pick(20...150))
         case .unknown: self.sleep(index, self.random.pick(20...150))
@@ -158,8 +158,7 @@ extension Simulation {
         )
         try self.leases.hold(key, grant, until: client.clock.time(of: until), now: self.now)
         guard key.isSession else { return }
-        // Extend the time for all leases in the session, unless the client has lost one of them. After such a loss, the
-        // client must claim the leases again.
+        // The session was extended, so extend the client's time for each lease in it. Skip leases from another version of the session: a new version means that some lease was lost, so the client must claim its leases again.
         for (position, lease) in self.clients[index].leases.enumerated() where lease.sessionVersion != nil {
             guard lease.sessionVersion == grant.sessionVersion || self.options.sabotage == .ignoreSessionVersion else {
                 continue

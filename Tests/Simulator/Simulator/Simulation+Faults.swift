@@ -38,7 +38,7 @@ struct FaultProfile {
     }
 }
 
-/// Delays that affect all controllers and last longer than other faults, in milliseconds.
+/// Extra delays, in milliseconds, that affect all controllers and last longer than other faults.
 package struct Slowness: Sendable {
     /// Added to each write to a disk.
     var write: UInt64

@@ -3,8 +3,7 @@ import HoldfastFlowControl
 import HoldfastLeases
 import HoldfastUtilities
 
-/// The path of an operation from a client's controller to the leader's queue, and back. In a real controller, the lease
-/// manager, the lease transport and the operation hub connect the same values.
+/// Carries an operation from the controller that a client uses to the leader's queue, and carries the outcome back. In a real controller, the lease manager, the lease transport and the operation hub do this with the same types.
 extension Simulation {
     var uptime: Uptime { .milliseconds(self.now) }
 
@@ -17,8 +16,7 @@ extension Simulation {
         (controller.deliveries, controller.nextDeadline) = (Locked([]), .max)
     }
 
-    /// Handles a request as the API server does. A time limit that seems invalid is checked again after a linearizable
-    /// read.
+    /// Handles a request as the API server does. If the operation's deadline (`notAfter`) seems too far in the future, the controller first catches up with the leader through a linearizable read, and then checks again.
     func request(_ controller: SimulatedController, _ sent: SimulatedController.ClientOperation) throws(Violation) {
         let needsRead = self.seemsInvalid(sent.operation, to: controller)
         if needsRead {
@@ -42,8 +40,7 @@ extension Simulation {
         try self.add(call, to: controller)
     }
 
-    /// Whether the replica is so far behind that it would refuse the time limit of an operation. All clients choose
-    /// valid ones.
+    /// Whether the controller's state is so outdated that the operation's deadline (`notAfter`) seems too far in the future. The simulated clients always choose valid deadlines.
     private func seemsInvalid(_ operation: LeaseOperation, to controller: SimulatedController) -> Bool {
         (controller.node?.machine.state.globalTime).map { operation.notAfter > $0.horizon } ?? false
     }

@@ -3,10 +3,9 @@ import HoldfastHolding
 import HoldfastLeases
 import HoldfastUtilities
 
-/// One run of a program that holds a lease with the client library.
+/// A simulated process that holds a lease with the client library.
 ///
-/// It uses the library's `LeaseHolding` and `ControllerSearch`, and uses the lease for exactly as long as they allow.
-/// When it ends, a new run with the same holder name begins.
+/// It uses the library's `LeaseHolding` and `ControllerSearch`, and uses the lease for exactly as long as they allow. When the process ends, a new one with the same holder name begins.
 final class SimulatedProgram {
     enum Event {
         case timer(number: Int)
@@ -14,16 +13,16 @@ final class SimulatedProgram {
         case input(LeaseHolding.Event)
         case session(SimulatedSession.Event)
         case search(ControllerSearch.Event)
-        /// A standby that has begun the wait with this number finds out whether its controller answers.
+        /// A program that waits for its lease checks whether its controller still answers. `wait` is the value of `waitNumber` when the check was scheduled.
         case ping(wait: Int)
-        /// The other contender in the program's `claims` has got its answer.
+        /// The claim for another lease, which shares the queue `claims` with the program's own claim, has been answered.
         case otherClaimEnded
     }
 
-    /// `other` stands for the contenders of other leases that share the client.
+    /// Who has queued a claim: `own` for the program's lease, and `other` for any other lease that is claimed through the same client.
     enum Contender { case own, other }
 
-    /// The lease that is held for longer than a claim may ask for.
+    /// A lease whose duration is longer than a claim may request, so that holders reach the full duration only by extending it.
     static let longLease = LeaseKey(namespace: "lease", model: "simulated", name: "long-job")
 
     let index: Int
@@ -32,23 +31,22 @@ final class SimulatedProgram {
     let terms: HoldingTerms
     let clock: SimulatedClock
     var holding: LeaseHolding
-    /// Set when the program has got its lease, if that is a session.
+    /// The leases in the program's session. Set once the program holds its own lease, if that lease is a session.
     var session: SimulatedSession?
     var latency = LatencyEstimate()
     var claims = ClaimQueue<Contender>(limits: 1...1)
-    /// Whether the other contender has a turn, or waits for one.
+    /// Whether a claim for another lease is in progress, or waits in `claims`.
     var hasOtherClaim = false
-    /// All attempts. The position of each is part of its operation's id.
+    /// All requests that the program has attempted. The index of each attempt is part of its operation's id.
     var attempts: [LeaseHolding.Attempt] = []
     /// The operations that have reached the network, by the number of their attempt.
     var operations: [Int: LeaseOperation] = [:]
     var wait: LeaseHolding.Wait?
     var waitNumber = 0
-    /// The tenure that the latest claim as a standby has named, and the last virtual time at which that tenure was
-    /// seen.
+    /// The fencing token of the holder that the program has last asked to succeed, and the last virtual time at which the lease still had this token.
     var standbyFor: (token: UInt64, lastSeen: UInt64)?
     var timerNumber = 0
-    /// The address of each controller is its index.
+    /// Chooses the controller to which the program connects. The simulated address of each controller is its index.
     var search: ControllerSearch
     /// The time that a TLS handshake and a log-in take in addition to the delays of the network, in milliseconds.
     let handshakeTime: UInt64
@@ -60,13 +58,12 @@ final class SimulatedProgram {
     var lostController: Int?
     var frozenUntil: UInt64 = 0
     var isKilled = false
-    /// The attempts with a long candidacy that have no final answer. The cluster may apply them after a withdrawal.
+    /// The numbers of the attempts that ask to be the next holder and have no final answer yet. The cluster may still apply them after the program has withdrawn its claim.
     var openStandbyClaims: Set<Int> = []
     var hasSeenGrant = false
     /// When the program was cancelled or killed, or when it lost the lease.
     var endedAt: UInt64?
-    /// The tenure that the program uses, when its latest grant was requested, and until when it is safe, in virtual
-    /// time.
+    /// The lease that the program currently uses: its fencing token, when the program sent the latest successful request, and until when the program may use the lease. Both times are virtual.
     var tenure: (token: UInt64, requestedAt: UInt64, safeUntil: UInt64)?
 
     init(
@@ -106,11 +103,10 @@ final class SimulatedProgram {
 }
 
 extension Simulation {
-    /// The cluster has recovered from its faults at this time. The faults of programs continue.
+    /// The virtual time by which the cluster has recovered from its faults. The simulated programs still have faults of their own after this time.
     var healthyAt: UInt64 { self.healAt + 5_000 }
 
-    /// The `notAfter` of a new operation. It is based on the cluster's newest global time, which a program can have
-    /// received earlier. The program's current controller can be far behind that time.
+    /// The deadline (`notAfter`) for a new operation of a program. It is based on the cluster's newest global time, which the program could have received from any controller. The program's current controller can be far behind that time.
     var timeLimitOfPrograms: GlobalTime { max(self.leases.globalTime, .startOfTests).advanced(byMilliseconds: 10_000) }
 
     func startPrograms() {
@@ -203,7 +199,7 @@ extension Simulation {
         }
     }
 
-    /// Makes a standby leave a controller that is silent, or that ends its waits because it cannot serve.
+    /// Makes a program that waits for its lease switch to another controller, if its current controller does not answer or cannot serve requests.
     private func ping(_ program: SimulatedProgram) {
         if let dial = program.search.current, let index = program.controller,
             index == program.lostController || self.controllers[index].node?.health.canServe != true
@@ -249,7 +245,7 @@ extension Simulation {
                 program.waitNumber += 1
                 self.schedulePing(program)
             case .hold(let token, let safeUntil, let version):
-                // The safe time begins with the request, so a freeze before the answer also uses it up.
+                // The time for which the program may use the lease counts from its request. So if the program is frozen before the answer arrives, it loses that time too.
                 let requestedAt =
                     if case .answered(let attempt, _) = event { program.virtualTime(attempt.sent) } else { self.now }
                 try self.use(token, requestedAt: requestedAt, until: program.virtualTime(safeUntil), program)
@@ -375,7 +371,7 @@ extension Simulation {
 
     // MARK: Checks
 
-    /// Lets a program use its lease. Throws if another program uses it too, or if the token was used before.
+    /// Records that a program uses its lease. Throws if another program uses the lease too, or if the fencing token was used before.
     private func use(_ token: UInt64, requestedAt: UInt64, until safeUntil: UInt64, _ program: SimulatedProgram)
         throws(Violation)
     {
@@ -393,8 +389,7 @@ extension Simulation {
         }
     }
 
-    /// Throws unless a program may lose its lease, because the lease is short, the program was frozen, or the cluster
-    /// had faults.
+    /// Called when a program loses its lease. Throws unless there is a valid reason: the lease is short, the program was frozen, or the cluster had faults.
     private func checkLoss(_ program: SimulatedProgram) throws(Violation) {
         guard let tenure = program.tenure, program.terms.duration >= .seconds(5),
             tenure.requestedAt > max(self.healthyAt, program.frozenUntil)
@@ -402,7 +397,7 @@ extension Simulation {
         throw Violation("\(program.holder) lost its lease, although at most one controller did not answer")
     }
 
-    /// Throws if a standby has not noticed the end of a tenure in time.
+    /// Throws if a waiting program has not noticed in time that the previous holder's lease has ended.
     private func checkStandby(_ program: SimulatedProgram) throws(Violation) {
         guard program.endedAt == nil, program.isStandby, let end = program.standbyFor?.lastSeen else { return }
         let allowed = UInt64(program.terms.longestSilence.wholeMilliseconds) + 5_000
@@ -410,7 +405,7 @@ extension Simulation {
         throw Violation("\(program.holder) still waits for a tenure that ended \(self.now - end) ms ago")
     }
 
-    /// Call this when a controller has applied a log entry. Ends the waits at this controller, and checks the programs.
+    /// Call this when a controller has applied a log entry. Answers the programs that wait at this controller for their lease to change, and checks all programs.
     func updatePrograms(_ controller: SimulatedController) throws(Violation) {
         guard self.now < self.quietAt else { return }
         if controller.lastApplied == self.lastCommand { try self.updateSessions(controller) }
@@ -444,13 +439,11 @@ extension Simulation {
             let token = controller.node?.machine.state.lease(program.key)?.token.rawValue
             if token == program.standbyFor?.token { program.standbyFor?.lastSeen = self.now }
             try self.checkStandby(program)
-            // A killed program cannot revoke. If it has requested the whole duration, the lease lasts that long.
-            // An overload can have made it four times as long.
+            // Check that the lease of a program that has ended becomes free in time. A killed program cannot revoke its lease, so allow for the whole duration if the program has requested it. During an overload, the cluster can have granted four times that duration.
             guard let endedAt = program.endedAt else { continue }
             let granted = UInt64(program.terms.duration.wholeMilliseconds) * 4
             let allowed = 5_000 + (program.isKilled && program.holding.hasRequestedLongGrant ? granted : 0)
-            // A standby that could not withdraw still gets the lease when the other holder's tenure ends. So count the
-            // allowed time from the end of that tenure too.
+            // If a waiting program has ended without withdrawing its claim, it still gets the lease after the previous holder. So the allowed time begins no earlier than the end of that holder's lease.
             guard self.now > max(endedAt, self.healthyAt, program.standbyFor?.lastSeen ?? 0) + allowed,
                 controller.node?.machine.state.lease(program.key)?.holder == program.holder
             else { continue }

@@ -3,7 +3,7 @@ import HoldfastHolding
 import HoldfastLeases
 import HoldfastUtilities
 
-/// The leases of a `SimulatedProgram` whose own lease is a session. The program claims and releases them at random.
+/// The leases in the session of a `SimulatedProgram`. A session is a lease that keeps other leases alive. The program claims and releases these other leases at random.
 final class SimulatedSession {
     typealias Holding = SessionHolding<LeaseKey>
 
@@ -21,15 +21,15 @@ final class SimulatedSession {
     var holding: Holding
     var timerNumber = 0
     var unanswered: [Int: Holding.Attempt] = [:]
-    /// The confirmations that wait for the next log entry, as linearizable reads do.
+    /// The requests that check whether the program still holds a lease. Like linearizable reads, they are answered after the next log entry.
     var reads: [Holding.Attempt] = []
     var latestOperations: [LeaseKey: LeaseOperation] = [:]
-    /// The leases that the program wants, and whether it waits for them.
+    /// The leases that the program is claiming. The value is true if the program is willing to wait for the lease.
     var wanted: [LeaseKey: Bool] = [:]
     var waits: [LeaseKey: Int] = [:]
     /// The leases that the program uses, and until which virtual time.
     var tenures: [LeaseKey: (token: UInt64, safeUntil: UInt64)] = [:]
-    /// When the program has given up each lease that is not freed yet.
+    /// For each lease that the program has released but the cluster has not freed yet, the virtual time of the release.
     var releases: [LeaseKey: UInt64] = [:]
 
     init(_ holding: Holding) { self.holding = holding }
@@ -78,7 +78,7 @@ extension Simulation {
 
     private func claimOrRelease(in session: SimulatedSession, now: Uptime) -> SimulatedSession.Holding.Event {
         let key = self.random.choose(SimulatedSession.keys)
-        // One lease is never released, so that its tenures last for several extensions.
+        // Never release the first lease, so that the program holds it across several extensions of the session.
         if key == SimulatedSession.keys[0], session.tenures[key] != nil { return .timer }
         if session.wanted.removeValue(forKey: key) != nil || session.tenures.removeValue(forKey: key) != nil {
             session.releases[key] = session.releases[key] ?? self.now
@@ -121,7 +121,7 @@ extension Simulation {
         guard self.controllers[controller].isUp else {
             return answer(.failed("unreachable", mayBeApplied: false), at: self.arrival())
         }
-        // If a connection breaks, the client has no answer, and the operation can still arrive much later.
+        // Sometimes simulate a broken connection. The client then gets no answer, and the operation can still arrive much later.
         let isBroken = self.now < self.healAt && self.random.chance(permille: 100)
         answer(.failed("no answer"), at: self.now + (isBroken ? 1 : UInt64(attempt.timeout.wholeMilliseconds)))
         let command: LeaseCommand
@@ -155,7 +155,7 @@ extension Simulation {
         )
     }
 
-    /// Call this when a controller has applied the newest log entry. Answers reads and waits, and checks the sessions.
+    /// Call this when a controller has applied the newest log entry. Answers the sessions' pending reads and their waits for leases, and checks the sessions.
     func updateSessions(_ controller: SimulatedController) throws(Violation) {
         for program in self.programs where program.endedAt == nil {
             guard let session = program.session else { continue }

@@ -76,9 +76,9 @@ package final class Simulation {
     var queue = EventQueue<Event>()
     var controllers: [SimulatedController] = []
     var clients: [SimulatedClient] = []
-    /// All runs of programs, including those that have ended. In operations, their indexes follow those of `clients`.
+    /// All simulated programs, including those that have ended. In operations, their client indexes follow those of `clients`.
     var programs: [SimulatedProgram] = []
-    /// The largest token that a program has used for each lease.
+    /// The largest fencing token that a program has used for each lease.
     var usedTokens: [LeaseKey: UInt64] = [:]
     var faults: FaultProfile
     var slowness: Slowness
@@ -130,7 +130,7 @@ package final class Simulation {
         limits.claims = random.choose([4, 16, 8_192])
         limits.storedResults = random.choose([1_000, limits.storedResults])
         self.limits = limits
-        // A cluster that is always slow could not serve its clients with one operation in each entry.
+        // If the cluster is always slow, avoid the smallest limit. With only one operation in each entry, the cluster could not keep up with its clients.
         self.byteLimit = random.choose(options.slowness.commitTime > 0 ? [512, 1 << 20] : [128, 512, 1 << 20])
         self.tickInterval = 200 + UInt64(random.below(800))
         self.endAt = UInt64(options.virtualSeconds) * 1000
@@ -141,7 +141,7 @@ package final class Simulation {
         self.random = random
         self.faults = FaultProfile(controllers: count)
         self.report = SimulationReport(seed: options.seed, controllers: count)
-        // Real clusters begin with a snapshot, which a new member must install.
+        // Begin with a snapshot, as real clusters do, so that a new member has to install one.
         let state =
             options.changesMembers && self.random.chance(permille: 500)
             ? SimulatedLeaseMachine(seed: options.seed).encodedSnapshot() : nil
@@ -157,8 +157,7 @@ package final class Simulation {
                 )
             )
         }
-        // Several clients have the same name. In half of the runs, some
-        // clients also have an instance of their own.
+        // Several clients share each holder name. In half of the runs, six clients also have their own instance id, which makes them separate holders.
         let instances = self.random.choose([0, 6])
         for index in 0..<10 {
             let name = Holder("client-\(index % 3)", instance: index < instances ? "\(index)" : nil)

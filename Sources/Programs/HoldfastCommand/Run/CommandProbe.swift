@@ -5,7 +5,7 @@ import HoldfastCommandLineSupport
 import HoldfastProcesses
 import HoldfastUtilities
 
-/// Checks the command of `lease run` with a shell script. Each check has its own guard, so it leaves no process behind.
+/// The health check (probe) for the command of `lease run`. It runs a shell script under a separate guard process, which kills whatever the script leaves behind.
 struct CommandProbe: Sendable {
     static let guardName = "probe-guard"
 
@@ -14,7 +14,7 @@ struct CommandProbe: Sendable {
     let interval: Duration
     let startTime: Duration
 
-    /// Keeps probing, and returns why the command must stop. Throws only `CancellationError`.
+    /// Repeats the health check until the command must be stopped, and returns the reason. Throws only `CancellationError`.
     func watch(onReady: () -> Void) async throws -> String {
         let start = ContinuousClock.now
         do {
@@ -30,10 +30,10 @@ struct CommandProbe: Sendable {
         }
     }
 
-    /// Runs the script once. Returns nil if it succeeds.
+    /// Runs the script once. Returns why it has failed, or nil if it has succeeded.
     private func failure(within limit: Duration) async -> String? {
         guard let (own, other) = socketPair() else { return "\(CommandError("cannot create a socket", errno: errno))" }
-        // This makes the guard kill the remaining processes. `GuardConnection` reaps the guard.
+        // Closing the socket makes the probe's guard process kill whatever the script has left running. `GuardConnection` reaps that guard.
         defer { close(own) }
         _ = startOwnProgram(as: Self.guardName, passing: other)
         close(other)

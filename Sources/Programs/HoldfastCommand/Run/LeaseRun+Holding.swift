@@ -102,8 +102,7 @@ extension LeaseRun {
         return status.commandStatus != 0 || self.isService
     }
 
-    /// Stops the command if it fails its probe, and returns the reason. Returns nil without a probe, or if the user has
-    /// stopped it first.
+    /// Stops the command if it fails its health check (probe), and returns the reason. Returns nil if there is no probe, or if the user has stopped the command first.
     private func stopIfUnhealthy(
         _ environment: [String: String],
         _ commandGuard: GuardConnection,
@@ -120,7 +119,7 @@ extension LeaseRun {
         return problem
     }
 
-    /// Warns if the command still runs a second after the loss of a lease, because a process cannot be killed.
+    /// Warns if the command still runs a second after a lease was lost. This happens if one of its processes cannot be killed.
     private func reportSurvivors(of held: [HeldLease], _ status: RunStatus) async throws {
         var lost: HeldLease?
         while lost?.isSafe != false {
@@ -131,7 +130,7 @@ extension LeaseRun {
         self.report(RunStatus(state: .lost, leases: status.leases, reason: reason))
     }
 
-    /// Sends new deadlines after each change of a lease, until the command has ended. Returns its outcome.
+    /// After each change of a lease, sends the guard process the new times by which it must stop the command. Returns the command's outcome when the command has ended.
     private static func sendDeadlines(of held: [HeldLease], to commandGuard: GuardConnection, _ unit: UnitReporter?)
         async -> ProgramOutcome?
     {
@@ -147,7 +146,7 @@ extension LeaseRun {
         }
     }
 
-    /// Waits until an operator or another candidate requests the lease, and tells the user.
+    /// Waits until an operator or a waiting client asks this holder to give the lease up, and then tells the user.
     private static func reportRequest(for lease: HeldLease) async {
         for await _ in lease.changes() where lease.isRevoked {
             let remaining = seconds(lease.safeUntil.timeLeft)

@@ -9,12 +9,12 @@ import HoldfastUtilities
 
 // How the process of `lease run` reacts to signals, and how it ends.
 extension LeaseRun {
-    /// Determines what a signal does.
+    /// How far `lease run` has got. The stage determines what a signal does.
     enum Stage {
-        /// The run waits for a claim or a revoke. A signal ends the run.
+        /// `lease run` waits for the cluster to grant or revoke a lease. A signal ends `lease run` itself.
         case waiting
         case interrupted(by: Int32)
-        /// Signals are passed to the command. `isStopping` is true if one of them has asked the run to end.
+        /// The command runs, and signals are passed on to it. `isStopping` is true once a signal has asked `lease run` to end.
         case running(isStopping: Bool)
     }
 
@@ -25,10 +25,10 @@ extension LeaseRun {
         // End this process with the signal that has ended the command. Otherwise, a shell would continue its loop after
         // Ctrl-C, and systemd would not report a clean stop.
         if case .signalled(let number) = termination, [SIGINT, SIGTERM, SIGHUP].contains(number) {
-            // Process 1 cannot end by its own signal, and systemd would count the status 143 as a failure.
+            // Process 1 cannot kill itself with a signal. It exits with 0 instead, because systemd would count the status 143 (128 + SIGTERM) as a failure.
             if getpid() == 1, UnitReporter.isMainProcess == true { return ExitStatus.success }
             signal(number, SIG_DFL)
-            // Signal this thread. Another thread could handle the signal too late, after the process has begun to exit.
+            // Send the signal to the current thread. Another thread could handle it too late, after the process has begun to exit.
             var none = sigset_t()
             sigemptyset(&none)
             pthread_sigmask(SIG_SETMASK, &none, nil)
@@ -82,7 +82,7 @@ extension LeaseRun {
                         return stage
                     }
                     if case .interrupted = current { run.cancel() }
-                    // A standby has nothing to reload, but a unit with `Type=notify-reload` waits for an answer.
+                    // There is nothing to reload while `lease run` waits for the lease. Confirm the reload anyway, because systemd waits for that in a unit with `Type=notify-reload`.
                     if case .waiting = current { await ServiceNotifier().reloading {} }
                 }
             }
@@ -102,16 +102,16 @@ extension LeaseRun {
         }
     }
 
-    /// Whether a signal ends a run whose command has not started.
+    /// Whether this signal ends `lease run` while the command has not started yet.
     private func endsWait(_ number: Int32, isForGroup: Bool) -> Bool {
         if [SIGINT, SIGQUIT, SIGTERM, SIGABRT].contains(number) || number == self.stopSignalNumber && !isForGroup {
             return true
         }
-        // In a unit, SIGHUP asks for a reload.
+        // In a systemd unit, SIGHUP asks for a reload, and not for a stop.
         return number == SIGHUP && UnitReporter.isMainProcess != true
     }
 
-    /// Handles the signals that are meant for the command, and returns them. See `GuardRequest.received`.
+    /// Installs handlers for the signals that are meant for the command, and returns a stream of the received signals. See `GuardRequest.received`.
     private func signals() throws -> AsyncStream<(number: Int32, isForGroup: Bool)> {
         var ends: [Int32] = [0, 0]
         guard pipe(&ends) == 0 else { throw CommandError("cannot create a pipe", errno: errno) }

@@ -24,7 +24,7 @@ struct LeaseRun: ClusterCommand {
             """
     )
 
-    /// The maximum number of names.
+    /// The maximum number of leases that one `lease run` can hold.
     private static let mostLeases = 64
 
     /// The names of the leases, followed by the command. They share one array, because debug builds of ArgumentParser
@@ -161,12 +161,12 @@ struct LeaseRun: ClusterCommand {
         return service
     }
 
-    /// Returns the option for a key of `ServiceOptions`.
+    /// Returns the command-line option that corresponds to a key of `ServiceOptions`.
     static func option(for key: String) -> String { key == "lease-duration" ? "--for" : "--\(key)" }
 
     var stopSignalNumber: Int32 { signalNumber(named: self.stopSignal) ?? SIGTERM }
 
-    /// Whether the command has a probe or an address. Such a command is a service, which should never end by itself.
+    /// Whether the command has a health check (probe) or a floating IP address. Such a command is a service, which should never end by itself.
     var isService: Bool { self.probe != nil || self.address != nil }
 
     func validate() throws {

@@ -17,7 +17,7 @@ struct RunClaims: Sendable {
     private let lastReason = Locked<WaitReason?>(nil)
     private let isWaiting = Locked(true)
 
-    /// Reads whether earlier runs with the same holder have failed.
+    /// Reads from the cluster whether the command has failed in an earlier `lease run` with the same holder name.
     func failureRecord(of lease: Lease) async throws -> FailureRecord? {
         let record = try await FailureRecord(
             of: lease,
@@ -32,7 +32,7 @@ struct RunClaims: Sendable {
         return record
     }
 
-    /// Waits until this process holds all leases, or one of them if they are slots.
+    /// Waits until this process holds all of `leases`. If `areSlots` is true, they are the slots of one lease, and holding one of them is enough.
     func hold(_ leases: [Lease], areSlots: Bool, after penalty: FailurePenalty?) async throws -> [HeldLease] {
         defer { self.isWaiting.withLock { $0 = false } }
         let check = HostCheck(problem: self.hostProblem) { self.report($0, for: leases[0]) }
@@ -50,14 +50,13 @@ struct RunClaims: Sendable {
                     ? [self.holdAny(leases, as: contender, until: deadline)]
                     : self.holdAll(leases, as: contender, until: deadline)
             }
-            // Report the success after a wait. Otherwise, the last line in the log would say that the run is still
-            // waiting.
+            // If the log has reported a wait, also report the success. Otherwise, its last line would say that `lease run` is still waiting.
             if self.lastReason.withLock({ $0 }) != nil {
                 Notices.print("holding the lease \(held[0].lease) with token \(held[0].token)")
             }
             return held
         } catch is CancellationError {
-            // Print the warning here, because a `CancellationError` cannot contain it as the other errors do.
+            // If a claim could not be withdrawn, print the warning here. Other errors include this warning in their message, but a `CancellationError` has no message.
             if let warning = self.client.lastFailedWithdrawal { Notices.print(warning) }
             throw CancellationError()
         }
@@ -70,7 +69,7 @@ struct RunClaims: Sendable {
         while true {
             var held: [HeldLease] = []
             do {
-                // All runs claim their leases in the same order, so two runs never wait for each other.
+                // Every `lease run` claims its leases in the order of their names, so two of them cannot deadlock.
                 for lease in leases.sorted(by: { $0.name < $1.name }) {
                     held.append(try await self.holdAny([lease], as: contender, until: deadline))
                 }
@@ -81,7 +80,7 @@ struct RunClaims: Sendable {
             if held.allSatisfy({ $0.isSafe && !$0.isRevoked && .now < $0.safeUntil - $0.grace }) {
                 return leases.compactMap { lease in held.first { $0.lease == lease } }
             }
-            // One lease was lost or revoked during the wait for another one.
+            // One lease was lost or revoked while this process waited for another lease. Release all of them, and start again.
             await held.release()
         }
     }
@@ -100,8 +99,7 @@ struct RunClaims: Sendable {
         )
     }
 
-    /// Tells the user why the run no longer competes for the lease. If `problem` is nil, reports that the run competes
-    /// again.
+    /// Tells the user why `lease run` has stopped competing for the lease. If `problem` is nil, reports that it competes again.
     private func report(_ problem: String?, for lease: Lease) {
         let text =
             problem.map { "not competing for the lease \(lease): \($0)" } ?? "competing for the lease \(lease) again"
@@ -110,15 +108,14 @@ struct RunClaims: Sendable {
         if !self.isQuiet { Notices.print(text) }
     }
 
-    /// Writes the state `waiting` to the status file. Does nothing after the wait, so that a late report cannot replace
-    /// `held`.
+    /// Writes the state `waiting` to the status file. Does nothing once the wait is over, so that a late call cannot overwrite the state `held`.
     private func writeStatus(problem: String?) {
         self.isWaiting.withLock { isWaiting in
             if isWaiting { RunStatus(state: .waiting, reason: problem).writeInBackground(to: self.statusFile) }
         }
     }
 
-    /// Returns a function that tells the user why the run waits.
+    /// Returns a function that tells the user why `lease run` is waiting.
     private func reporter(_ lease: Lease, _ description: String) -> @Sendable (WaitReason) -> Void {
         { [waiting = self.deadline?.timeLeft] reason in
             guard waiting != .zero else { return }
@@ -132,7 +129,7 @@ struct RunClaims: Sendable {
         }
     }
 
-    /// Returns a text with the start of the current tenure, or an empty text if the start is unknown.
+    /// Returns " since TIME" with the time at which the current holder got the lease, or an empty string if that time is unknown.
     private func since(_ reason: WaitReason, _ lease: Lease) async -> String {
         guard case .held(_, let token) = reason, let tenure = try? await self.client.history(lease).last,
             tenure.token == token, let start = tenure.start
@@ -151,11 +148,9 @@ extension [HeldLease] {
         }
     }
 
-    /// Releases all leases, and waits until the cluster has confirmed this, `limit` has passed or the task is
-    /// cancelled.
+    /// Releases all leases, and waits until the cluster has confirmed this, `limit` has passed or the task is cancelled.
     ///
-    /// No lease expires during an outage of the cluster. Without a release, a lost lease would keep the service from
-    /// starting again.
+    /// During an outage, `lease run` stops its command and treats the lease as lost. But the cluster expires no leases meanwhile, so afterwards it still lists this process as the holder. Without a release, the service could not start again until the lease expires.
     func releaseAfterLoss(within limit: Duration) async {
         await withDiscardingTaskGroup { group in
             for held in self {

@@ -11,7 +11,7 @@ struct RunStatus: Encodable {
         case waiting, held, released, lost, unhealthy, busy, interrupted, failed, killed
     }
 
-    /// One lease that the run has got.
+    /// One lease that the cluster has granted to `lease run`.
     struct Grant: Codable {
         var lease: String
         var namespace: String

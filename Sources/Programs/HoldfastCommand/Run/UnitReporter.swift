@@ -7,15 +7,14 @@ import HoldfastUtilities
 
 /// Sends the messages that systemd expects from the main process of a unit, on behalf of the command. Thread-safe.
 ///
-/// While the run waits for another holder, it counts as ready. The reporter notifies the watchdog whenever the command
-/// cannot.
+/// While another holder has the lease, the unit is reported as ready. Whenever the command cannot notify systemd's watchdog, for example before it has started, this type does so instead.
 struct UnitReporter: Sendable {
     private enum Phase: Equatable {
         case waiting
         /// The command has sent neither `READY=1` nor `WATCHDOG=1` yet. It must send one of them before `until`.
         case starting(until: Uptime)
         case running
-        /// The guard stops the command because of the lease, or the command has ended.
+        /// The command has ended, or its guard process is stopping it because the lease is about to end.
         case ending
     }
 
@@ -25,7 +24,7 @@ struct UnitReporter: Sendable {
     /// does not pass descriptors on.
     private static let droppedKeys = ["MAINPID", "BARRIER", "FD", "NOTIFYACCESS"]
 
-    /// Whether this is the main process of a unit. Nil if that is not known.
+    /// Whether this process is the main process of a systemd unit. Nil if that is not known.
     static let isMainProcess = ProcessInfo.processInfo.environment["SYSTEMD_EXEC_PID"].map {
         $0 == "\(getpid())"
     }
@@ -54,7 +53,7 @@ struct UnitReporter: Sendable {
         self.watchdogTime = Locked(self.notifier.watchdogTimeout)
     }
 
-    /// Answers the watchdog until the task is cancelled.
+    /// Keeps notifying systemd's watchdog until the task is cancelled.
     func run() async throws {
         while true {
             let watchdogTime = self.watchdogTime.withLock { $0 }

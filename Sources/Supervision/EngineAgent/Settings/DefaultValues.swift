@@ -1,4 +1,4 @@
-/// Finds the values of a structure or a dictionary under their coding keys, without encoding these values.
+/// An encoder that only collects the members of a structure or a dictionary by their coding keys. It keeps each member as a Swift value, and does not encode it.
 final class DefaultValues: Encoder {
     private var values: [String: Any]?
     private var isPlain = true

@@ -3,7 +3,7 @@ import FoundationEssentials
 import HoldfastCommandLineSupport
 import HoldfastJSON
 
-/// An error that already names its key.
+/// An error whose message already names the key of the invalid setting.
 struct SettingsError: Error, CustomStringConvertible {
     var key: SettingKey = []
     let description: String
@@ -17,25 +17,25 @@ struct DecodedSetting: @unchecked Sendable {
     var source = SettingOrigin.standard
     /// The keys or list indices that this setting's `init(from:)` has read.
     var parts: Set<String> = []
-    /// The keys that the operator has written.
+    /// The keys inside this setting that the operator has set.
     var givenParts: [String] = []
 }
 
-/// Decodes the value of one key from its variable, its credential, the file or its default, and records the result.
+/// Decodes one setting from its environment variable, its systemd credential, the settings file or its default, and records the result.
 struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
     final class Results {
         var settings: [SettingKey: DecodedSetting] = [:]
     }
 
     let sources: SettingsSources
-    /// Results of an earlier decoder that apply instead of the sources.
+    /// Settings that an earlier decoder has decoded. For these keys, this decoder uses the earlier values and ignores `sources`.
     var kept: [SettingKey: DecodedSetting] = [:]
     let results = Results()
     private(set) var key: SettingKey = []
     private(set) var source = SettingOrigin.file
     private(set) var defaultValue: Any?
     private var given: JSONValue?
-    /// The text of a variable or a credential. The type of the setting decides what it means.
+    /// The text of an environment variable or a systemd credential. The type of the setting decides how it is parsed.
     private var text: String?
 
     init(_ sources: SettingsSources) { (self.sources, self.given) = (sources, .object(sources.file)) }
@@ -86,12 +86,12 @@ struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
                 "is missing: add it, or set the variable \(self.sources.prefix)\(name) or the credential \(name.lowercased().replacing("_", with: "-"))"
             )
         }
-        // Variables can set the parts of a section or a list that the file leaves out.
+        // Decode a default list or section member by member, because environment variables can override single members even if the file does not mention them.
         if value is [Any] { return try Value(from: self) }
         return value is URL || value is Decimal || DefaultValues.of(value) == nil ? value : try Value(from: self)
     }
 
-    /// Returns nil for types that decode themselves.
+    /// Decodes a value of a basic type. Returns nil for all other types, which the caller decodes with their own `init(from:)`.
     private func simpleValue<Value: Decodable>(_ type: Value.Type) throws -> Any? {
         func require(_ value: (some Any)?, _ expected: String) throws -> Any {
             guard let value else { throw SettingProblem("must be \(expected)") }
@@ -125,7 +125,7 @@ struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
         }
     }
 
-    /// Throws if the operator has written a key that the type has not asked for.
+    /// Throws if the operator has set a key that the settings type has not read, and which is therefore unknown.
     private func checkKeys() throws {
         guard let setting = self.results.settings[self.key] else { return }
         if let unknown = setting.givenParts.first(where: { !setting.parts.contains($0) }) {
@@ -227,7 +227,7 @@ extension SettingsDecoder {
 
         func decodeIfPresent<Value: Decodable>(_ type: Value.Type, forKey key: Key) throws -> Value? {
             let part = try self.part(key)
-            // A variable for one of its keys is enough to create an optional section.
+            // Create an optional section even if the file omits it, as long as an environment variable sets one of its keys.
             let isCreated =
                 type is any AgentSettings.Type && part.kept[part.key] == nil && part.given == nil
                 && part.sources.hasOverride(inside: part.key, siblings: self.defaults.keys)

@@ -53,15 +53,13 @@ struct ProgramDeclaration: AgentSettings {
         case leaseDuration = "lease-duration"
     }
 
-    /// The time limit of the watchdog, or zero for no watchdog. By default, only a program with a lease and a probe has
-    /// a limit, so that it releases the lease if its probe keeps failing.
+    /// How long the program may go without a sign of health before it is restarted. Zero means no limit. By default, only a program that declares a lease and a probe has a limit, so that it releases the lease if its probe keeps failing.
     private var watchdogLimit: Duration {
         self.watchdog
             ?? (self.lease == nil || self.probe.isEmpty ? .zero : self.probeInterval * ProbeRules.failureLimit)
     }
 
-    /// A normalized copy for comparisons. Two declarations have equal copies if their differences need no restart on
-    /// this host.
+    /// A normalized copy that a reload uses to compare declarations. If the copies of the old and the new declaration are equal, the program needs no restart on this host.
     var behaviour: Self {
         var copy = self
         (copy.essential, copy.manual) = (false, false)
@@ -77,8 +75,7 @@ struct ProgramDeclaration: AgentSettings {
         return copy
     }
 
-    /// The declaration to use if an operator starts the program in a stack that already runs. The program must not end
-    /// the stack then.
+    /// The declaration to use if an operator starts the program while the agent already runs. It turns `ends-stack` off, so that the end of this program does not stop all others.
     var onRequest: Self {
         guard self.endsStack else { return self }
         var copy = self
@@ -190,8 +187,7 @@ struct ProgramDeclaration: AgentSettings {
     private static let missingCluster =
         "\"lease\" needs a cluster: put a client configuration into /etc/holdfast/client.json or HOLDFAST_CONFIG, and reload. An agent of your own also needs Graph.programLeases"
 
-    /// Describes a missing file or cluster that would make a start fail now. This is only a warning, because a job or
-    /// an operator may still provide it.
+    /// Describes a missing file or cluster that would keep the program from starting now. This is only a warning, because a job or an operator may still provide what is missing.
     func missingPart(hasCluster: Bool) -> String? {
         if self.lease != nil, !hasCluster { return Self.missingCluster }
         return [self.command, self.probe].filter { !$0.isEmpty }.compactMap { self.program($0).missingFile }.first
@@ -224,8 +220,7 @@ struct ProgramDeclaration: AgentSettings {
         }
         .readiness(self.readiness)
         .stopping(graceful: self.stopTimeout)
-        // A program with `ends-stack` has no exit status if it cannot start or misses a time limit. The restart policy
-        // ends the stack in that case.
+        // A program with `ends-stack` normally shuts the agent down with its exit status. If the program cannot start or misses a time limit, there is no such status, so this restart policy shuts the agent down instead.
         .restart(self.endsStack ? RestartPolicy(budget: 1, exhausted: .endEngine(code: EXIT_FAILURE)) : .standard)
         manifold.form = self.job ? .job : .worker
         manifold.hasProbe = !self.probe.isEmpty

@@ -7,10 +7,10 @@ struct ProgramEntry: Sendable {
     var declaration = ProgramDeclaration()
     let name: String
     let path: String
-    /// The lines of all keys in a YAML file.
+    /// The line number of each key in the YAML file.
     var lines: [SettingKey: Int] = [:]
 
-    /// The file, with the line of this key or else of the nearest one above it.
+    /// Returns `FILE:LINE` for a key of this program. If the file lacks the key, uses the line of the nearest key that encloses it.
     func site(of key: SettingKey = []) -> String {
         let line = (0...key.count).reversed().lazy.compactMap { self.lines[[self.name] + key.prefix($0)] }.first
         return self.path + (line.map { ":\($0)" } ?? "")
@@ -26,8 +26,7 @@ enum ProgramFiles {
     static let stackName = "holdfast.yaml"
     static let largestSize = 256 << 10
     private static let removedSuffix = ".program.json"
-    /// The agent also looks for the removed `NAME.program.json`, so that it can report such a file instead of ignoring
-    /// it.
+    /// The endings of the names of program files. `NAME.program.json` is no longer supported, but is included so that the agent can report such a file instead of ignoring it.
     static let suffixes = [Self.stackName, Self.removedSuffix]
     private static let mostPrograms = 256
 
@@ -49,7 +48,7 @@ enum ProgramFiles {
 
     /// Throws an error with one line for each program or key that is not valid.
     ///
-    /// - Parameter directory: the base of relative paths. It keeps its links, so that each start follows them.
+    /// - Parameter directory: the base of relative paths. Its symbolic links are not resolved here, so that each start of a program follows their current targets.
     static func read(_ bytes: [UInt8], path: String, directory: String) throws -> [ProgramEntry] {
         if path.hasSuffix(Self.removedSuffix) {
             let keys = (try? JSONValue.parse(bytes))?.object?.map(\.key) ?? []
@@ -65,7 +64,7 @@ enum ProgramFiles {
                 "\(path):1: write the name of each program with a colon and a space, as in 'web: ./server'"
             )
         }
-        // Keys that begin with x- are for anchors, as in Compose files.
+        // Skip keys that begin with `x-`. As in Compose files, they only hold YAML anchors for reuse.
         let programs = members.filter { !$0.key.hasPrefix("x-") }
         guard programs.count <= Self.mostPrograms else {
             throw ConfigurationError("\(path): it has more than \(Self.mostPrograms) programs: remove some")

@@ -1,7 +1,7 @@
 import DependencyEngine
 import FoundationEssentials
 
-// The keys of a program that can have two shapes.
+// The types for those keys of a program's declaration that accept two forms of value.
 
 /// A line for the shell, or a program with its arguments.
 enum CommandSetting: Codable, Equatable, Sendable {
@@ -33,7 +33,7 @@ enum CommandSetting: Codable, Equatable, Sendable {
     }
 }
 
-/// A priority for all hosts, or priorities by the names of hosts. With names, all hosts can have the same file.
+/// The priority with which a program competes for its lease: one number, or a number for each host name. The second form lets all hosts use the same file.
 enum PrioritySetting: Codable, Equatable, Sendable {
     case number(Int)
     case byHost([String: Int])

@@ -2,9 +2,9 @@ import DependencyEngine
 import HoldfastUtilities
 import Logging
 
-/// Logs what a stack waits for, because a slow start or stop causes no event.
+/// Logs what the agent is waiting for while programs start or stop slowly. The log would otherwise be silent, because the engine reports no event during such a wait.
 struct StackProgress {
-    /// How long a program may start before the log says what it waits for.
+    /// How long a program may take to become ready before the log says what it waits for.
     private static let patience = Duration.seconds(3)
 
     private let logger: Logger
@@ -14,7 +14,7 @@ struct StackProgress {
 
     init(logger: Logger) { self.logger = logger }
 
-    /// Logs one line for each standby and for each slow start, and does not repeat these lines.
+    /// Logs one line for each program that starts slowly, or that waits as a standby for its lease. Does not repeat these lines.
     mutating func logSlowStarts(in report: EngineReport, now: Uptime) {
         let previous = exchange(&self.starts, with: [:])
         for program in report.manifolds where program.state == .started {
@@ -34,7 +34,7 @@ struct StackProgress {
         }
     }
 
-    /// Logs the programs that delay the stop of the stack, and what another signal would do, whenever that changes.
+    /// Logs which programs delay the agent's shutdown, and what a further signal would do. Logs again whenever this information changes.
     mutating func logStop(awaiting programs: [String], running: [String], hasSignal: Bool, hasTerminal: Bool) {
         guard !programs.isEmpty else { return }
         var message = "waiting for \(programs.abbreviated()) to stop"
@@ -52,7 +52,7 @@ struct StackProgress {
 }
 
 extension EngineError {
-    /// The description in the words of people who run programs.
+    /// The description for users of `holdfast-agent`, who think in programs and not in workers.
     var descriptionForStack: String {
         switch self {
         case .fatal(let program, let error): "\(program) failed: \(error)"

@@ -10,7 +10,7 @@ struct YAMLDocument {
     }
 
     static let deepestLevel = 8
-    /// The largest size of a document in bytes, with its aliases expanded. Each value adds 16, so empty ones count too.
+    /// The maximum size of a document in bytes, with its aliases expanded. Each value counts as 16 additional bytes, so that the number of empty values is limited too.
     static let largestSize = 2 << 20
 
     private(set) var root = JSONValue.null
