@@ -9,7 +9,7 @@ actor ChildProcesses {
     private var directories: Set<String> = []
     private var signalSources: [any DispatchSourceSignal] = []
 
-    /// Runs `body`. If it fails, kills all processes that it has started and that are still running.
+    /// Calls `body` with a new instance. If `body` throws, kills all child processes that are still running.
     static func with(_ body: (ChildProcesses) async throws -> Void) async throws {
         let children = ChildProcesses()
         await children.handleSignals()

@@ -23,13 +23,11 @@ struct ClusterSettings: Sendable {
     var appendMilliseconds: Int?
     /// The maximum number of operations in one log entry. If it is `nil`, the controllers use their default.
     var batchOperations: Int?
-    /// Whether to start each controller with `setsid`, as a service manager does. With
-    /// `kernel.sched_autogroup_enabled`, Linux then divides the processors between the programs, and not between all
-    /// their threads.
+    /// Whether to start each controller in its own session with `setsid`, as a service manager does. With `kernel.sched_autogroup_enabled`, Linux then gives each session an equal share of the processors, however many threads it has.
     var isDetached = false
     var hasDefaultQuotas = false
 
-    /// The programs and arguments that come before a controller's command.
+    /// The words to put in front of a controller's command line: `setsid` if `isDetached` is true, and otherwise none.
     var commandPrefix: [String] {
         self.isDetached ? ["/usr/bin/setsid"] : []
     }
@@ -163,13 +161,12 @@ actor LocalCluster {
 
     nonisolated var administratorFile: String { self.file("cluster/client.json") }
 
-    /// The configuration file for clients. Its account has the role `user`, except in a cluster that has not had a
-    /// leader yet.
+    /// The path of the configuration file that the benchmark's clients use. This is the file of the account `bench`, which has the role `user`. Until that account has been added, it is the administrator's file.
     nonisolated var clientFile: String {
         access(self.file("bench.json"), F_OK) == 0 ? self.file("bench.json") : self.administratorFile
     }
 
-    /// Writes a configuration file for clients that names only one controller, and returns its path.
+    /// Writes a copy of `clientFile` that lists only the controller `id`, and returns the path of the copy.
     nonisolated func clientFile(of id: Int) throws -> String {
         let path = self.file("bench-\(id).json")
         guard case .object(var file) = try JSONValue.parse(Array(Data(contentsOf: URL(filePath: self.clientFile))))

@@ -27,8 +27,7 @@ struct EngineBenchmark {
                 Figure("engine.bounce-\(size)", unit: "ms", samples.map(\.bounce.inMilliseconds)),
                 Figure("engine.shutdown-\(size)", unit: "ms", samples.map(\.shutdown.inMilliseconds)),
                 Figure("engine.report-\(size)", unit: "ms", samples.map(\.report.inMilliseconds)),
-                // The times for the start and the bounce, divided by the number of manifolds. If the engine scales
-                // linearly, the results are equal for all sizes.
+                // The times to start and to restart (bounce) all workers, divided by the number of manifolds. If the engine scales linearly, the results are equal for all sizes.
                 Figure("engine.start-each-\(size)", unit: "µs", samples.map { Self.each($0.start, of: size) }),
                 Figure("engine.bounce-each-\(size)", unit: "µs", samples.map { Self.each($0.bounce, of: size) }),
             ]
@@ -82,7 +81,7 @@ struct EngineBenchmark {
 
     /// Returns the memory that an engine needs for each running manifold, in bytes.
     ///
-    /// Call this only in a new process, because a process reuses the memory of earlier engines.
+    /// Call this only in a new process, because a process reuses the memory of earlier engines, which would make the result too small.
     static func residentBytesPerManifold(_ kind: Kind) async throws -> Int {
         let size = 10_000
         let before = try EngineMemory.residentBytes()
@@ -118,7 +117,7 @@ struct EngineBenchmark {
     }
 
     /// Creates manifolds that depend on each other. Each manifold except the first needs one to three earlier ones. So
-    /// all of them depend on the first one, directly or indirectly, and a bounce of the first one restarts them all.
+    /// all of them depend on the first one, directly or indirectly, and restarting the first one restarts them all.
     private static func manifolds(_ size: Int, _ kind: Kind) -> [Manifold] {
         var random = LinearCongruence(state: 42)
         return (0..<size).map { index in

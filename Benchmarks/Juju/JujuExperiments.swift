@@ -1,9 +1,8 @@
 import HoldfastLoadReport
 
-/// Juju's published experiments in which three units compete for each leadership.
+/// The experiments from Juju's publications in which three units (instances of an application) compete for the lease that makes one of them the application's leader. Juju calls this lease a leadership.
 ///
-/// The units use Juju's facade, each with its own connection. They claim 5 s, and renew their leadership 4.5 s after
-/// each answer.
+/// Each unit has its own connection, and calls Juju's API methods. A unit claims the leadership for 5 s, and renews it 4.5 s after each grant.
 enum JujuExperiment: String, Sendable, CaseIterable {
     case hundredByForty, steps, blocks
 
@@ -27,7 +26,7 @@ enum JujuExperiment: String, Sendable, CaseIterable {
         }
     }
 
-    /// The total number of leaderships after each step.
+    /// The experiment adds load in steps. These are the total numbers of leases that units compete for after each step.
     private var totals: [Int] {
         switch self {
         case .hundredByForty: [4_000]
@@ -36,18 +35,17 @@ enum JujuExperiment: String, Sendable, CaseIterable {
         }
     }
 
-    /// Starts one `leaseclaimer` for each step, and returns their results. A step begins when its units have connected.
-    /// All steps end at the same time.
+    /// Runs the experiment, and returns one result for each step of the load. Each step starts another `leaseclaimer` process, and `stepSeconds` begin to count when the clients of that process have connected. All processes run until the last step ends.
     ///
-    /// - Parameter divisor: divides the number of leaderships.
+    /// - Parameter divisor: the number of leases is divided by this value, to get a smaller experiment.
     func run(stepSeconds: Int, divisor: Int, on cluster: LocalCluster, _ children: ChildProcesses) async throws
         -> [LoadResult]
     {
         var loads: [LoadProcess] = []
         for (previous, total) in zip([0] + self.totals, self.totals) {
-            // The ramp-up is a multiple of the time between renewals, so that the renewals arrive evenly.
+            // The clients begin one after the other during the ramp-up time. Make this time a multiple of the time between renewals, so that the renewals arrive at an even rate.
             let times = "--claim-time 5s --renewtime 4.5s --ramp-up \(stepSeconds < 30 ? "4.5s" : "18s")"
-            // An administrator's token is valid for every unit.
+            // Use the administrator's configuration, because its account token lets every simulated Juju unit log in.
             let load = try await LoadProcess(
                 "--leases \((total - previous) / divisor) --dials 8 \(times)",
                 on: cluster,

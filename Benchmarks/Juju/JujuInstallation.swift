@@ -6,11 +6,11 @@ import HoldfastUtilities
 import NIOPosix
 import NIOSSL
 
-/// The large installations that Juju's authors describe.
+/// Simulates the large production installations that Juju's authors have described.
 struct JujuInstallation {
     let children: ChildProcesses
     let transport: ClusterSettings.Transport
-    /// Divides the numbers of models, applications and units.
+    /// The numbers of models, applications and units are divided by this value, to get a smaller experiment.
     var divisor = 1
 
     /// Runs 362 models, 2,184 applications and 6,875 units with default settings, and restarts each controller in turn.
@@ -56,7 +56,7 @@ struct JujuInstallation {
                     _ = try await cluster.leader()
                     seconds.append(Int((.now - start).inSeconds))
                 }
-                // A leadership that was not renewed ends within this time.
+                // Wait for one lease duration, so that every lease that was not renewed during the restarts expires.
                 try await Task.sleep(for: .seconds(60))
                 let changed = before.subtracting(try await Self.tokens(models, admin)).count
                 return """
@@ -102,7 +102,7 @@ struct JujuInstallation {
         try await cluster.usage().values.map { Int($0.residentBytes) / 1_000_000 }.sorted()
     }
 
-    /// Returns the fencing tokens of all leaders. A change of leader would change a token.
+    /// Returns the fencing tokens of the leases in the first `models` models. A lease that changes its holder gets a new token, so comparing two results shows how many holders have changed.
     private static func tokens(_ models: Int, _ admin: LeaseClient) async throws -> Set<UInt64> {
         var tokens: Set<UInt64> = []
         for model in 0..<models {
@@ -120,8 +120,7 @@ struct JujuInstallation {
     }
 }
 
-/// A simulated Juju unit. It claims the leadership for a minute, and renews the claim after 30 s. While another unit
-/// leads, it waits until the leadership is released.
+/// A simulated Juju unit, which is one instance of an application. The unit claims its application's lease for a minute, and renews the claim after 30 s. While another unit holds the lease, this unit waits until the lease is free.
 private struct Unit: Sendable {
     let model: String
     let application: String

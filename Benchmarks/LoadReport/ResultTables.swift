@@ -56,7 +56,7 @@ extension LoadResult {
                     counts.offered, counts.started, counts.notSent, counts.granted, counts.denied, counts.rejections,
                     counts.unknown,
                 ]
-                // The client library does not report the operations that it begins.
+                // In the mode `closed`, show a dash in the first three columns, because the client library does not report how many operations it sends.
                 return [name] + numbers.enumerated().map { self.mode == .closed && $0 < 3 ? "–" : "\($1)" }
             }
         )

@@ -2,7 +2,7 @@ import ArgumentParser
 import HoldfastCommandLineSupport
 import NIOCore
 
-/// The options for the load of Juju's experiments.
+/// The options that make `leaseclaimer` simulate Juju's clients, as in Juju's published experiments.
 struct JujuFlags: ParsableArguments {
     @Option(
         name: .customLong("renewtime"),

@@ -4,15 +4,13 @@ import HoldfastLoadReport
 import HoldfastUtilities
 import NIOCore
 
-/// Generates load with the client library. Each contender is a task that calls `withLease`, and keeps the lease until
-/// the end of the run.
+/// Generates load with the client library. Each contender (a simulated program that competes for a lease) is a task that calls `withLease`, and keeps the lease until the end of the run.
 struct LibraryRun: Sendable {
     struct Plan: Sendable, Hashable {
         var claimTime: TimeAmount
     }
 
-    /// The maximum number of contenders that share a client. Each contender needs one of a connection's 16,384 waits.
-    /// The remaining capacity is for waits that the library has cancelled.
+    /// The maximum number of contenders that share one `LeaseClient`. A controller allows 16,384 calls on one connection to wait for a lease, and each contender needs one such call. The rest is a reserve for waiting calls that the library has cancelled.
     private static let contendersPerClient = 8_000
 
     private let options: LoadOptions
@@ -22,7 +20,7 @@ struct LibraryRun: Sendable {
     private let clients: [LeaseClient]
     private let recorder = Recorder()
 
-    /// Creates the clients, which use the accounts in turn.
+    /// Creates the clients, and distributes them evenly over `accounts`.
     init(_ options: LoadOptions, accounts: [ClientConfiguration]) throws {
         guard case .contend(let plan, let contendersPerLease, let steps) = options.kind else {
             throw LoadError("only contenders can use the client library")
@@ -52,7 +50,7 @@ struct LibraryRun: Sendable {
         let result = await self.measure(from: start, progress: progress)
         try await started
         if let error = self.recorder.state.withLock({ $0.error }) { throw error }
-        // The contenders end with the process.
+        // Do not stop the tasks that hold the leases. They end when the process exits.
         return result
     }
 
@@ -92,10 +90,10 @@ struct LibraryRun: Sendable {
         }
     }
 
-    /// The difference between the indexes in `clients` at which the contenders of two consecutive leases begin.
+    /// How many positions in `clients` lie between the first client of one lease and the first client of the next lease.
     private var clientStride: Int { self.options.sharing == .perContender ? self.contendersPerLease : 1 }
 
-    /// Takes the lease, and takes it again after each loss.
+    /// Claims the lease with this index and holds it. Claims it again whenever it is lost. `number` identifies this contender among those for the same lease.
     private func contend(for index: Int, as number: Int) async {
         // The contenders of a lease use different clients, as programs on different hosts would.
         let client = self.clients[(index * self.clientStride + number) % self.clients.count]
@@ -106,7 +104,7 @@ struct LibraryRun: Sendable {
         while !Task.isCancelled {
             do {
                 try await client.withLease(lease, holder: holder, for: Duration(self.plan.claimTime)) { held in
-                    // `withLease` releases a lost lease before it throws, so a successor may hold it by then.
+                    // Record the end of the holding time here, and not in the `catch` below. `withLease` releases a lost lease before it throws, so by then the next holder may have it, which would look like two holders at once.
                     defer {
                         self.recorder.state.withLock {
                             $0.statistics.tenures.end(lease: index, contender: number, now: .now)
@@ -126,7 +124,7 @@ struct LibraryRun: Sendable {
                     }
                 }
             } catch let error as LeaseClientError where error.code == .leaseLost && !self.recorder.hasEnded {
-                // The message begins with the name of the lease.
+                // Keep only the reason at the end of the message. The message begins with the lease's name, which would prevent counting equal reasons together.
                 let reason = error.message.split(separator: ": ").last.map(String.init) ?? ""
                 self.recorder.record(.lost(reason: reason), lease: index, contender: number)
             } catch {
@@ -179,14 +177,14 @@ private final class Recorder: MetricsFactory, TimerHandler {
     struct State {
         var statistics = Statistics(startingAt: .now)
         var report = LoopReport()
-        /// The number of contenders that have begun.
+        /// The number of contenders whose tasks have started.
         var contenders = 0
         var hasEnded = false
-        /// The error of a contender that has ended the run.
+        /// The error that made a contender end the whole run early, if any.
         var error: (any Error)?
     }
 
-    /// Adds one of the client's counters to the failures of the run.
+    /// A counter for swift-metrics that records each increment by the client library as a failure of the run, with the given reason.
     private final class FailureCounter: CounterHandler {
         static let operations = "any operation"
 
@@ -198,7 +196,7 @@ private final class Recorder: MetricsFactory, TimerHandler {
         func increment(by count: Int64) {
             self.state.withLock { state in
                 state.statistics.failures.add(self.reason, count: Int(count))
-                // The client's metric does not say which kind of operation has failed.
+                // Count the failures as extensions with an unknown outcome, because the client's metric does not say which kind of operation has failed.
                 if self.reason == Self.operations { state.report[.extend].totals.unknown += Int(count) }
             }
         }
@@ -231,7 +229,7 @@ private final class Recorder: MetricsFactory, TimerHandler {
 
     // MARK: Metrics
 
-    /// The only timer of a client measures its successful extensions.
+    /// Returns this recorder for every label, because the client library has only one timer, which measures successful extensions.
     func makeTimer(label: String, dimensions: [(String, String)]) -> any TimerHandler { self }
 
     func recordNanoseconds(_ duration: Int64) {

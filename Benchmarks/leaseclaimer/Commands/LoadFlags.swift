@@ -65,8 +65,7 @@ struct LoadFlags: ParsableArguments {
     @Option(help: "The duration of each step.")
     var stepTime = DurationArgument(milliseconds: 300_000)
 
-    /// This flag is allowed only in an open loop. It changes nothing there, because an open loop always ignores the
-    /// delays that controllers recommend.
+    /// Accepted only together with `--rate`, `--schedule` or `--in-flight`. The flag has no effect, because those modes always ignore the retry delays that controllers recommend.
     @Flag(help: .hidden)
     var noObeyHints = false
 

@@ -7,9 +7,9 @@ import NIOSSL
 /// The settings of a run, from the command line.
 struct LoadOptions: Sendable {
     enum Kind: Sendable {
-        /// Contenders that hold leases with the client library.
+        /// Simulated programs (contenders) compete for the leases with the client library.
         case contend(LibraryRun.Plan, contendersPerLease: Int, LeaseSteps)
-        /// Operations that are due at a given rate, even if earlier ones have no response yet.
+        /// An open loop: operations are sent at a given rate, even if earlier ones have no response yet.
         case open(OpenWorkload.Plan)
         case juju(JujuWorkload.Plan)
     }
@@ -17,12 +17,12 @@ struct LoadOptions: Sendable {
     var kind: Kind
     var leases: Int
     var duration: TimeAmount
-    /// The contenders of each step begin one lease after the other during this time.
+    /// The time over which the first claims are spread, so that the contenders for different leases do not all start at once.
     var rampUp: TimeAmount
     var sharing: ConnectionSharing
-    /// The maximum number of operations in a call during the measurement.
+    /// The maximum number of operations in one call, from the option `--bulk`. Calls that prepare the measurement can have more.
     var bulk: Int
-    /// The maximum number of connections that are opened at the same time.
+    /// The maximum number of connection attempts that are in progress at the same time.
     var dials: Int
     /// The start of the leases' names.
     var prefix: String
@@ -37,7 +37,7 @@ struct LoadOptions: Sendable {
     /// The most important options as text, by name. They are stored in the result of the run.
     var settings: [String: String]
 
-    /// The number of contenders for all leases together. An open loop has none.
+    /// The total number of simulated programs (contenders) that compete for the leases. 0 for the kind `open`, which sends operations without simulating programs.
     var contenders: Int {
         switch self.kind {
         case .contend(_, let contendersPerLease, _): self.leases * contendersPerLease
@@ -62,8 +62,7 @@ struct LoadOptions: Sendable {
 /// How many connections the program opens.
 enum ConnectionSharing: Sendable, Hashable, ExpressibleByArgument {
     case perContender
-    /// One connection for each controller, and more if these could get too many unanswered
-    /// calls.
+    /// One connection for each controller. More are opened if a connection would otherwise have too many unanswered calls.
     case shared
     case count(Int)
 
@@ -101,7 +100,7 @@ struct LeaseSteps: Sendable, Hashable {
     }
 }
 
-/// The controllers' addresses, the TLS settings and the account. Juju's units log in with their own accounts instead.
+/// The controllers' addresses, the TLS settings and the account that `leaseclaimer` connects with. Simulated Juju units log in with their own names instead of `account`.
 struct LoadTarget: Sendable {
     let controllers: [HostAndPort]
     let tls: NIOSSLContext

@@ -64,15 +64,14 @@ struct RunCommand: AsyncParsableCommand {
                 result = try await LibraryRun(options, accounts: accounts.isEmpty ? [.loadFromEnvironment()] : accounts)
                     .run(progress: progress)
             } else {
-                // Like Juju's tool, the units skip the check of certificates to save time. They do so only if all
-                // controllers are on this machine, so that the token never leaves it.
+                // To save time, simulated Juju units do not verify the controllers' certificates, like Juju's own load tool. This applies only if all controllers are on this machine, so that the account token is never sent to an unverified host.
                 let configuration = try ClientConfiguration.loadFromEnvironment()
                 let isLocal = try configuration.controllers.allSatisfy { try HostAndPort($0).host == "127.0.0.1" }
                 let target = try LoadTarget(configuration, checksCertificates: !(self.juju.isUsed && isLocal))
                 result = try await LoadRun(options: options, target: target, progress: progress).run()
             }
             try self.output.write(result)
-            // Closing thousands of connections would disturb other generators that are still counting.
+            // Keep the connections open until the next signal. Closing thousands of them would disturb other `leaseclaimer` processes that are still measuring.
             if self.juju.isUsed, self.load.runTime == nil, Interruption.isRequested {
                 fflush(nil)
                 Terminal.write("the units stay connected: repeat the signal to end them\n", toStandardError: true)
@@ -85,7 +84,7 @@ struct RunCommand: AsyncParsableCommand {
         guard result.verdict.isClean else { throw ExitCode(1) }
     }
 
-    /// Each connection needs a file descriptor.
+    /// Raises the limit of open files to its maximum, because each connection needs a file descriptor.
     private func raiseFileLimit() {
         var limit = rlimit()
         let kind = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)

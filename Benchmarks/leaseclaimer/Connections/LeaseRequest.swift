@@ -15,14 +15,14 @@ struct LeaseRequestWriter: Sendable {
         var duration: TimeAmount
     }
 
-    /// The constant parts of an item's text. This is a class, so that a call retains one object and not each part.
+    /// The constant parts of the JSON text for one operation. This is a class, so that using a template retains one object instead of each part.
     private final class Template: Sendable {
         let terms: Terms
         /// The text before the number in the lease's name.
         let start: [UInt8]
-        /// The text between that number and the same number in the holder's name.
+        /// The text between the number in the lease's name and the same number in the holder's name.
         let middle: [UInt8]
-        /// The rest, without the closing brace.
+        /// The text after the number in the holder's name, without the closing brace.
         let end: [UInt8]
 
         init(terms: Terms, start: String, middle: String, end: String) {
@@ -31,7 +31,7 @@ struct LeaseRequestWriter: Sendable {
         }
     }
 
-    /// The template of the latest call of each `LoadOperation`.
+    /// The most recently used template for each kind of operation, indexed by `LoadOperation.rawValue`.
     private var templates: [Template?] = LoadOperation.allCases.map { _ in nil }
     private let account: String
     private let prefix: String
@@ -41,7 +41,7 @@ struct LeaseRequestWriter: Sendable {
     /// Creates a writer for the calls of one run.
     ///
     /// - Parameters:
-    ///   - account: the start of every holder's name, as the role `user` requires.
+    ///   - account: the account's name. Every holder's name begins with it, because controllers require that from accounts with the role `user`.
     ///   - prefix: the start of every lease's name.
     ///   - runID: a part of every holder's name, so that the holders of different runs have different names.
     ///   - namespace: the namespace of the leases, or an empty string for the controllers' default. Not used for
@@ -55,8 +55,7 @@ struct LeaseRequestWriter: Sendable {
 
     /// Appends the request for a call to `buffer`.
     ///
-    /// - Parameter lease: returns the number in the name of an operation's lease. `owner` is explained at
-    ///   `Call.owner`.
+    /// - Parameter lease: receives the `Call.owner` of one operation, and returns the number to put into the name of that operation's lease.
     mutating func write(
         _ call: Call,
         _ terms: Terms,

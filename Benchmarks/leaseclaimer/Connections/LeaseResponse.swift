@@ -160,8 +160,7 @@ struct LeaseResponse {
 }
 
 extension Answer {
-    /// Reads one result from its JSON value. If a method of Juju succeeds, its result is an empty object or has a
-    /// `null` as its `error`.
+    /// Reads the result of one operation from its JSON value. Juju's API methods send no `outcome`. They report a success as an empty object, or as an object whose `error` is `null`.
     fileprivate init(_ value: JSONValue) {
         if let error = value["error"], !error.isNull {
             let code = error["code"]?.string ?? ""

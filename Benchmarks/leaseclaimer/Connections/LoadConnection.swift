@@ -9,15 +9,14 @@ import NIOCore
 final class LoadConnection {
     enum State: Sendable, Hashable {
         case closed
-        /// The connection waits in `LoadLoop.connectQueue`, because the event loop is already opening as many others as
-        /// `--dials` allows.
+        /// The connection waits in `LoadLoop.connectQueue`, because as many connection attempts as `--dials` allows are already in progress.
         case queued
         case connecting, loggingIn, open
     }
 
     let index: Int32
     private let loop: LoadLoop
-    /// The account's tag, such as `user-admin`.
+    /// The name with which the connection logs in, including the prefix for the kind of account, such as `user-admin`.
     private let account: String
     private(set) var state = State.closed
     /// The index of the controller to connect to next. It increases after each failure. After the last controller, the
@@ -30,7 +29,7 @@ final class LoadConnection {
     var calls = PendingCalls()
     /// When the last message arrived.
     var lastMessageTime = Instant(nanoseconds: 0)
-    /// Whether `LoadLoop` will call `flush` at the end of the current turn of the event loop.
+    /// Whether `LoadLoop` will call `flush` when it has finished handling the current events.
     var needsFlush = false
 
     /// Creates a closed connection. `controller` is the index of the controller that it connects to first. Use
@@ -44,13 +43,12 @@ final class LoadConnection {
 
     var isOpen: Bool { self.state == .open }
 
-    /// Whether to send pings. Controllers close the connection of a Juju unit if the unit sends no pings.
+    /// Whether to send pings. This is true for simulated Juju units, because controllers close a unit's connection if it sends no pings.
     private var sendsPings: Bool { self.account.hasPrefix("unit-") }
 
     // MARK: Connecting
 
-    /// Opens the connection. If the event loop is already opening as many connections as `--dials` allows, this
-    /// connection waits in a queue first.
+    /// Opens the connection. If as many connection attempts as `--dials` allows are already in progress, this connection waits in a queue first.
     func connect(now: Instant) {
         guard self.state == .closed else { return }
         self.state = .queued
@@ -83,7 +81,7 @@ final class LoadConnection {
             let (connection, handler) = bound.value
             switch result {
             case .success where connection.handler === handler: connection.logIn(now: .now)
-            // This attempt has already failed, so close the new channel.
+            // The connection has already abandoned this attempt, so close the channel that the attempt has opened.
             case .success(let channel): channel.close(promise: nil)
             case .failure(let error) where connection.handler === handler: connection.failed("\(error)", now: .now)
             case .failure: break
@@ -197,8 +195,7 @@ final class LoadConnection {
     fileprivate func lost(now: Instant) {
         guard self.state == .open else { return self.failed("the connection was closed", now: now) }
         self.loop.openConnections -= 1
-        // Change the state before the calls fail. When a call fails, the workload can repeat it immediately, and must
-        // not use this connection for that.
+        // Mark the connection as closed before failing its calls. The workload may repeat a failed call immediately, and must then choose another connection.
         self.reconnect(after: self.backoff.delay(afterFailures: 1), now: now)
         self.closeChannel()
         let calls = self.calls.removeAll()

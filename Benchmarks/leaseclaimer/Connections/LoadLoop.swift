@@ -22,10 +22,9 @@ final class LoadLoop {
     private struct Timer: Comparable {
         var due: Instant
         var kind: TimerKind
-        /// The connection's index, or a number that the workload has chosen.
+        /// For a workload's timer, a number that the workload has chosen. For the other kinds, the index of the connection.
         var index: Int32
-        /// A number that the workload or the connection has chosen. Timers cannot be cancelled. Instead, each new timer
-        /// can get a higher number, and timers with a lower number are ignored when they are due.
+        /// Lets the timer's owner recognize an outdated timer, because timers cannot be cancelled. The owner gives each new timer a higher number, and ignores a timer that fires with an older number.
         var generation: UInt32
 
         static func < (left: Timer, right: Timer) -> Bool { left.due < right.due }
@@ -40,7 +39,7 @@ final class LoadLoop {
     var counts = LoopReport()
     var random = SeededGenerator(seed: .random(in: .min ... .max))
 
-    /// The connections that wait to be opened. At most `--dials` connections are opened at the same time.
+    /// The connections that wait to be opened, because `--dials` limits the number of simultaneous connection attempts.
     var connectQueue: Deque<LoadConnection> = []
     private var connecting = 0
     var openConnections = 0
@@ -150,14 +149,12 @@ final class LoadLoop {
         self.schedule(.timeouts, connection.index, generation: 0, at: connection.calls.nextTimeout)
     }
 
-    /// Sends the frames that were written during this turn of the event loop, with one write for each connection. Also
-    /// schedules the next wake-up for the timers. Call this method at the end of each turn.
+    /// Sends the buffered messages, with one write for each connection. Also schedules the next wake-up for the timers. Call this method at the end of each callback from the event loop.
     func flush(_ now: Instant) {
         self.flushConnections()
         guard let next = self.timers.min?.due, next < self.alarm?.due ?? .distantFuture else { return }
         self.alarm?.task.cancel()
-        // Wait at least 0.1 ms, because a few large turns of the event loop need less processor time than many small
-        // ones.
+        // Wait at least 0.1 ms, because handling many timers in one wake-up needs less processor time than waking up for each.
         let delay = max(next - now, .microseconds(100))
         self.alarm = (self.eventLoop.assumeIsolated().scheduleTask(in: delay) { self.wakeUp() }, next)
     }

@@ -17,8 +17,7 @@ struct OperationCounts: Sendable {
 
     // MARK: Recording
 
-    /// Counts the answers to the operations of one call, but does not change `totals.granted`. The workload does that,
-    /// because it checks whether a grant arrived in time.
+    /// Counts the answers to the operations of one call, but does not change `totals.granted`. The `Workload` counts the grants, because only it can check whether a grant arrived before its lease may have expired.
     ///
     /// - Parameter latency: the latency of the call, or `nil` for a wait (a call that lasts until a lease is free),
     ///   because its duration depends on the lease's holder.
@@ -110,7 +109,7 @@ struct LoopReport: Sendable {
 
     subscript(operation: LoadOperation) -> OperationCounts {
         get { self.operations[operation.rawValue] }
-        // Changes the histograms in place. A setter would copy them.
+        // Use `_modify`, so that callers change the histograms in place. A setter would copy them.
         _modify { yield &self.operations[operation.rawValue] }
     }
 

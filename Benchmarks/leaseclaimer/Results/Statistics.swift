@@ -3,7 +3,7 @@ import NIOCore
 /// Counts what happens to the leases during a run, for example grants, losses, and violations of the cluster's
 /// guarantees.
 struct Statistics: Sendable {
-    /// What has happened to a contender.
+    /// A change of a lease, as one of the simulated programs (contenders) observes it.
     enum Event: Sendable, Hashable {
         /// The contender got the lease, and can rely on it until `safeUntil`.
         case granted(token: UInt64, safeUntil: Instant)
@@ -25,16 +25,14 @@ struct Statistics: Sendable {
     var held = 0
     /// How often two contenders held one lease at the same time.
     var overlaps = 0
-    /// The number of grants whose token was too small. Each new holder must get a larger token than all earlier
-    /// holders.
+    /// The number of grants whose fencing token was too small. Each new holder must get a larger token than all earlier holders.
     var tokenViolations = 0
     private(set) var gap: GrantGap
     var tenures = TenureLedger()
 
     init(startingAt start: Instant) { self.gap = GrantGap(from: start) }
 
-    /// Ends the current gap, which is the time since the last grant. Call this at the end of the run, and after each
-    /// grant that is not passed to `record`.
+    /// Ends the current period without grants, so that `gap` can record the longest such period. Call this at the end of the run, and after each grant that is not passed to `record`.
     mutating func endGap(at now: Instant) { self.gap.end(at: now) }
 
     mutating func record(_ event: Event, lease: Int, contender: Int, now: Instant) {
@@ -76,7 +74,7 @@ struct Statistics: Sendable {
 struct GrantGap: Sendable, Hashable {
     private var last: Instant
     private(set) var longest = TimeAmount.zero
-    /// When the longest gap ended.
+    /// When the longest period without a grant ended.
     private(set) var endedAt: Instant
 
     init(from start: Instant) {

@@ -41,7 +41,7 @@ struct RateSchedule: Sendable, Hashable {
     }
 }
 
-/// The random times at which the calls of an open loop are due. They do not depend on the answers to earlier calls.
+/// Generates the random times at which `OpenWorkload` should send its calls. The times do not depend on the answers to earlier calls.
 struct Arrivals: Sendable {
 
     private var phases: ArraySlice<RateSchedule.Phase>
@@ -55,16 +55,14 @@ struct Arrivals: Sendable {
         self.random = SeededGenerator(seed: seed)
         self.phaseStart = start
         self.next = start
-        // Choose the time of the first call in the same way as all other times. Otherwise every event loop would send a
-        // call at the start.
+        // Choose a random time for the first call too. Otherwise the first call would always be due exactly at `start`.
         self.removeFirst()
     }
 
     /// Removes the next call, and chooses the time of the call after it.
     mutating func removeFirst() {
         guard var time = self.next else { return }
-        // The time until the next call. Its unit is the mean time between two calls, which depends on the rate. So if
-        // the rate changes before the next call, the rest of this time is simply converted with the new rate.
+        // Draw the random time until the next call, as a multiple of the mean time between two calls. In this unit, the value does not depend on the rate. So if the rate changes before the call is due, the loop below converts the remainder with the new rate.
         var distance = -log(1 - self.random.nextUnit())
         while let phase = self.phases.first {
             let end = self.phaseStart + phase.duration
@@ -82,7 +80,7 @@ struct Arrivals: Sendable {
     }
 }
 
-/// How often an open loop sends each kind of operation, for example 70 % claims and 30 % extensions.
+/// The share of each kind of operation in the load of an `OpenWorkload`, for example 70 % claims and 30 % extensions.
 struct OperationMix: Sendable, Hashable {
     private static let operations = [LoadOperation.claim, .extend, .critical]
     /// The weights of the operations, in the order of `operations`.

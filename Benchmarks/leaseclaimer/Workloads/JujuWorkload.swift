@@ -7,14 +7,14 @@ import NIOCore
 /// Generates the same load as Juju's own load tool. Units (instances of an application) claim the leadership of their
 /// application through Juju's own API. Each unit has its own connection, and stops when a request fails.
 ///
-/// The units begin to claim when all have connected, so that their TLS handshakes delay no renewal.
+/// The units begin to claim when all have connected, so that their TLS handshakes do not delay any renewals.
 final class JujuWorkload: Workload {
     struct Plan: Sendable, Hashable {
         var unitsPerLease: Int
         var claimTime: TimeAmount
         var renewTime: TimeAmount
 
-        /// The application of the unit with this index, and the unit's account, such as `unit-mysql-0`.
+        /// Returns the application name and the login name (such as `unit-mysql-0`) of the simulated Juju unit with this index.
         func unit(_ index: Int, prefix: String) -> (application: String, tag: String) {
             let application = "\(prefix)-app\(index / self.unitsPerLease)"
             return (application, "unit-\(application)-\(index % self.unitsPerLease)")
@@ -26,14 +26,14 @@ final class JujuWorkload: Workload {
         var hasStopped = false
         /// When the current request or pause began.
         var began = Instant(nanoseconds: 0)
-        /// Until when the unit can rely on its leadership. Nil unless it is the leader.
+        /// The time until which this simulated unit can rely on its application's lease. Nil unless the unit holds that lease.
         var safeUntil: Instant?
     }
 
     private let loop: LoadLoop
     private let plan: Plan
     private var slots: [Slot]
-    /// The number of units that have not stopped.
+    /// The number of simulated Juju units that have not stopped yet.
     private var active: Int
     private var endTime: Instant?
     private var counted = Statistics(startingAt: .now)
@@ -47,8 +47,7 @@ final class JujuWorkload: Workload {
 
     var isDone: Bool { self.active == 0 }
 
-    /// After the end of the run, a leadership also counts as lost if it has expired and no answer has reported the
-    /// loss.
+    /// The counters of the run. After the run has ended, they also count a lease as lost if it had expired by then, even though no response has reported the loss.
     var statistics: Statistics {
         guard let end = self.endTime else { return self.counted }
         let margin = self.plan.claimTime - SafeTime.of(self.plan.claimTime)
@@ -62,8 +61,7 @@ final class JujuWorkload: Workload {
     func start(at start: Instant, now: Instant) {
         self.counted = Statistics(startingAt: start)
         let (leases, units) = (self.loop.options.leases, self.plan.unitsPerLease)
-        // The first unit of an application usually becomes its leader. The random order spreads the leaders over the
-        // controllers.
+        // Start the units of each application in random order. The first unit usually gets the lease, and the units connect to different controllers, so this spreads the holders over the controllers.
         let order = (0..<leases).flatMap { lease in
             (lease * units..<(lease + 1) * units).shuffled(using: &self.loop.random)
         }
@@ -76,7 +74,7 @@ final class JujuWorkload: Workload {
 
     func end(now: Instant) {
         self.endTime = now
-        // Wait for the answers to the claims that were already sent.
+        // Stop all units except those with an unanswered claim. Those stop when their answer arrives.
         for index in self.slots.indices where self.slots[index].leadership.state != .claiming { self.finish(index) }
     }
 
@@ -147,8 +145,7 @@ final class JujuWorkload: Workload {
             self.counted.endGap(at: now)
         case .extended:
             slot.safeUntil = slot.began + safeTime
-            // Do not count a failure if the options make every unit renew after its safe time, because the cluster is
-            // not the cause then.
+            // Count a renewal as failed if it was granted after the unit could no longer rely on its lease. But if `--renewtime` is so long that every renewal is late, do not count it, because the cluster is not the cause.
             if let previousEnd, now > previousEnd, self.plan.renewTime < safeTime { self.counted.extendsFailed += 1 }
             self.counted.extendsGranted += 1
             self.counted.endGap(at: now)
@@ -166,8 +163,7 @@ final class JujuWorkload: Workload {
     }
 }
 
-/// Decides what one unit does next: claim the leadership, pause before it extends the leadership, or wait until another
-/// unit releases it. This is a state machine without I/O.
+/// Decides what one simulated Juju unit does next: claim its application's lease (the leadership), pause before it extends the lease, or wait until another unit releases the lease. This is a state machine without I/O.
 struct JujuLeadership: Sendable, Hashable {
     enum State: Sendable, Hashable {
         case idle, claiming, pausing, blocking, ended
@@ -198,7 +194,7 @@ struct JujuLeadership: Sendable, Hashable {
     private(set) var state = State.idle
     private var isLeader = false
 
-    /// Returns the next step and the event to report, or `nil` if the input is outdated.
+    /// Returns the next step and the event to report, or `nil` if the input does not apply to the current state.
     mutating func handle(_ input: Input) -> (step: Step, event: Event?)? {
         switch (self.state, input) {
         case (.idle, .ready), (.pausing, .ready):

@@ -1,5 +1,4 @@
-/// A method of the API with the types of its parameters and its response. The server, the client library and the
-/// command share these types.
+/// A method of the API with the types of its parameters and its response. The server, the client library and the `holdfast` command share these types.
 ///
 /// Lease calls do not use this type, because `Codable` is too slow for them. `docs/leases/api.md` describes all
 /// methods.
@@ -7,7 +6,7 @@ package struct APIMethod<Parameters: Codable & Sendable, Response: Codable & Sen
     package let facade: String
     package let name: String
 
-    /// The version of the facade.
+    /// The version of the facade, which is the named group of API methods that this method belongs to.
     package var version: Int { 1 }
 
     init(_ facade: String, _ name: String) {
@@ -16,7 +15,7 @@ package struct APIMethod<Parameters: Codable & Sendable, Response: Codable & Sen
     }
 }
 
-/// The list of all typed methods.
+/// A namespace whose extensions declare one `APIMethod` constant for each method.
 package enum API {}
 
 /// Parameters or a response without fields.

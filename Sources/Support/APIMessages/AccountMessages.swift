@@ -8,9 +8,9 @@ extension API {
 package struct NewAccount: Codable, Sendable, Hashable {
     package var name: String
     package var role: String
-    /// Can be nil if the account already exists.
+    /// The secret with which the new account logs in. If nil, the call only checks an account that already exists.
     package var token: String?
-    /// The names of the models, beginning with the default one.
+    /// The names of the models that the account may use. The first one is its default model.
     package var models: [String]?
 
     package init(name: String, role: String, token: String? = nil, models: [String]? = nil) {
@@ -24,7 +24,7 @@ package struct NewAccount: Codable, Sendable, Hashable {
 package struct NewToken: Codable, Sendable, Hashable {
     package var name: String
     package var token: String
-    /// How long the current token stays valid. Nil ends it at once.
+    /// How long the account's previous token stays valid after the new one is set. If nil, it becomes invalid at once.
     package var keepOldMilliseconds: UInt64?
 
     /// The largest value of `keepOldMilliseconds`, which is 30 days.
@@ -52,11 +52,11 @@ package struct AccountName: Codable, Sendable, Hashable {
 
 package struct AccountDescription: Codable, Sendable, Hashable {
     package var account: String
-    /// Nil after a removal.
+    /// The account's role. Nil in the response to a call that removes the account.
     package var role: String?
-    /// Nil for administrators, who can use all models.
+    /// The models that the account may use. Nil for administrators, who can use all models.
     package var models: [ModelDescription]?
-    /// Whether the call has changed anything. Nil in a list.
+    /// Whether the call that returned this description changed the account. Nil in the response to `Account.List`.
     package var changed: Bool?
 
     package init(account: String, role: String? = nil, models: [ModelDescription]? = nil, changed: Bool? = nil) {

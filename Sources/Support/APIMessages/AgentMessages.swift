@@ -1,13 +1,12 @@
-/// The methods that an agent serves only on its socket, in addition to each `EngineMethod`.
+/// The methods that an agent serves on its control socket in addition to those of `EngineMethod`. The cluster's API does not offer them.
 package enum AgentMethod: String, Sendable {
     /// Returns an `AgentStatus`.
     case health = "Health"
-    /// Returns an `EngineText` with the changes.
+    /// Reloads the agent's configuration, and returns an `EngineText` that describes what has changed.
     case reload = "Reload"
-    /// Returns `RecentLines`. The optional parameters are the worker's `name`, and `after` with the cursor of an
-    /// earlier response.
+    /// Returns the recent log lines as `RecentLines`. The optional parameter `name` selects one worker. The optional parameter `after` takes the `cursor` of an earlier response, and selects only newer lines.
     case logs = "Logs"
-    /// Ends a stack. Returns when its programs have stopped, unless the parameter `wait` is `no`.
+    /// Stops the agent and all programs that it runs. Returns when the programs have stopped, unless the parameter `wait` is `no`.
     case stop = "Stop"
 }
 
@@ -18,10 +17,10 @@ package struct AgentStatus: Codable, Sendable {
     package init(healthy: Bool, text: String) { (self.healthy, self.text) = (healthy, text) }
 }
 
-/// The lines that an agent remembers.
+/// The recent log lines and program output that an agent keeps in memory. This is the response to `AgentMethod.logs`.
 package struct RecentLines: Codable, Sendable {
     package struct Line: Codable, Sendable {
-        /// In seconds since 1970.
+        /// When the line was written, in seconds since 1970.
         package let time: Double
         package let worker: String?
         package let message: String
@@ -37,12 +36,12 @@ package struct RecentLines: Codable, Sendable {
         }
     }
 
-    /// Nil if the agent writes to the journal.
+    /// The recent lines. Nil if the agent logs to the systemd journal, in which case the caller must read them there.
     package var lines: [Line]?
-    /// The lines that the journal does not have yet, because they have no line feed so far.
+    /// The lines that programs have begun but not yet ended with a line feed. The systemd journal does not have them yet.
     package var unfinished: [Line]?
     package var cursor = 0
-    /// The unit of an agent that writes to the journal.
+    /// The name of the agent's systemd unit, for finding its lines in the journal. Set only if the agent logs to the journal.
     package var unit: String?
 
     package init() {}

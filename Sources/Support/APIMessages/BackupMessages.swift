@@ -4,7 +4,7 @@ extension API {
 }
 
 package struct BackupRequest: Codable, Sendable, Hashable {
-    /// If true, the controller copies its own state and log without asking a leader.
+    /// If true, the controller creates the backup from its own state and Raft log, without contacting the leader.
     package var local: Bool?
 
     package init(local: Bool? = nil) {
@@ -14,7 +14,7 @@ package struct BackupRequest: Codable, Sendable, Hashable {
 
 package struct CreatedBackup: Codable, Sendable, Hashable {
     package var bytes: Int
-    /// The last log entry in the backup.
+    /// The index of the last Raft log entry that the backup includes.
     package var index: UInt64
     package var term: UInt64
     /// The UUID of the cluster's first model.
@@ -37,7 +37,7 @@ package struct BackupPosition: Codable, Sendable, Hashable {
 }
 
 package struct BackupPart: Codable, Sendable, Hashable {
-    /// The bytes in Base64.
+    /// One part of the backup's bytes, encoded in Base64.
     package var data: String
 
     package init(data: String) {

@@ -8,28 +8,28 @@ package struct ClusterStatus: Codable, Sendable, Hashable {
     package var address: String
     package var clusterID: String
     package var version: String
-    /// The role in Raft, or `unknown` while Raft does not run.
+    /// The controller's role in Raft, such as `leader`, or `unknown` while its Raft worker is not running.
     package var role: String
     package var term: UInt64
     package var commitIndex: UInt64
     package var appliedIndex: UInt64
     package var leader: MemberAddress?
     package var problem: String?
-    /// Whether the controller can grant claims; see `ControllerHealth`. Release 0.8 does not send this.
+    /// Whether the controller can grant claims; see `ControllerHealth`. Nil if the controller runs release 0.8, which does not send this field.
     package var canServe: Bool?
-    /// Whether the controller has applied the leader's log, and its own workers run.
+    /// Whether the controller has caught up with the leader's log, and its workers are running.
     package var isCaughtUp: Bool
     /// False for some time after the controller has crashed or stalled.
     package var isStable: Bool
     package var controllers: [MemberAddress]
-    /// The members that do not vote.
+    /// The ids of the controllers that are members of the cluster but do not vote in Raft.
     package var standbys: [UInt64]?
-    /// The largest id that the cluster has used. Nil if its members have never changed.
+    /// The largest controller id that the cluster has ever used. Nil if no controller was ever added or removed.
     package var lastID: UInt64?
     package var links: [LinkStatus]?
     /// The latest report that this controller has received from each member.
     package var reports: [MemberReport]?
-    /// The alarms of the whole cluster that the client may see.
+    /// The current problems of the whole cluster, limited to those that the caller's account may see.
     package var alarms: [AlarmSummary]?
 
     package init(
@@ -93,7 +93,7 @@ package struct AlarmSummary: Codable, Sendable, Hashable {
     package var critical: Bool
     package var controller: UInt64?
     package var text: String
-    /// An error message. Only operators receive it.
+    /// The error message behind the alarm. It is sent only to accounts that may operate the cluster.
     package var detail: String?
     package var remedy: String
 
@@ -138,7 +138,7 @@ package struct LinkStatus: Codable, Sendable, Hashable {
     }
 }
 
-/// What one controller knows about a member. The fields mean the same as in `ClusterStatus`.
+/// The status of one member of the cluster, as last reported to the controller that answers. The fields mean the same as in `ClusterStatus`.
 package struct MemberReport: Codable, Sendable, Hashable {
     package var id: UInt64
     package var address: String

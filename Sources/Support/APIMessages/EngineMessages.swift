@@ -1,4 +1,4 @@
-/// The methods of the facade `Engine`. Every agent also serves them on its socket.
+/// The API methods that inspect and control an engine. Controllers serve them under the name `Engine`, and every agent serves them on its control socket.
 package enum EngineMethod: String, CaseIterable, Sendable {
     case report = "Report"
     case plugins = "Plugins"
@@ -36,7 +36,7 @@ package struct EngineRequest: Codable, Sendable, Hashable {
     package var nested: String?
     package var workers: String?
     package var window: String?
-    /// The name of a signal.
+    /// The name of the Unix signal that the method `Signal` sends.
     package var signal: String?
 
     package init(
@@ -64,10 +64,10 @@ package struct EngineRequest: Codable, Sendable, Hashable {
     }
 }
 
-/// The text for people in the responses to `Why`, `Impact`, `Graph` and `Timeline`.
+/// A response that consists of text to show to the user, as the methods `Why`, `Impact`, `Graph` and `Timeline` return.
 package struct EngineText: Codable, Sendable, Hashable {
     package var text: String
-    /// The format of a picture.
+    /// The format of `text`, such as `svg` for a timeline that was requested as a picture.
     package var format: String?
 
     package init(text: String, format: String? = nil) {
@@ -76,8 +76,7 @@ package struct EngineText: Codable, Sendable, Hashable {
     }
 }
 
-/// The parts of an `EngineReport` that the command shows. The command does not link the engine, because it would then
-/// start more slowly.
+/// The parts of an `EngineReport` that the `holdfast` command shows. The command does not use `EngineReport` itself, because linking the engine would make it start more slowly.
 package struct WorkerList: Decodable, Sendable {
     package struct Worker: Decodable, Sendable {
         package let name: String
@@ -91,8 +90,7 @@ package struct WorkerList: Decodable, Sendable {
         package let abandoned: Int
         package let details: [String: String]?
         package let detailsMissing: String?
-        /// The state as the command `status` shows it. An agent of release 0.8 sends neither `label` nor
-        /// `unchangedForMilliseconds`.
+        /// The worker's state in the words that the command `status` shows. An agent of release 0.8 sends neither `label` nor `unchangedForMilliseconds`.
         package let label: String?
         package let unchangedForMilliseconds: Int?
 
@@ -110,7 +108,7 @@ package struct WorkerList: Decodable, Sendable {
     package let manifolds: [Worker]
 }
 
-/// The response to `Plugins`.
+/// The response to `EngineMethod.plugins`, which lists the loaded and the rejected plugins.
 package struct PluginReport: Codable, Sendable {
     package struct Loaded: Codable, Sendable {
         package var name: String

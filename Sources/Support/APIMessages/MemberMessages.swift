@@ -7,7 +7,7 @@ extension API {
 /// The address of a controller that an administrator has removed.
 package struct RemovedAddress: Codable, Sendable, Hashable {
     package var address: String
-    /// In a response, whether the call has changed anything.
+    /// Whether the call changed the cluster's list of removed addresses. Set only in responses.
     package var changed: Bool?
 
     package init(address: String) { self.address = address }
@@ -24,7 +24,7 @@ package struct MemberRemoval: Codable, Sendable, Hashable {
 }
 
 package struct LeadershipTransfer: Codable, Sendable, Hashable {
-    /// The next leader. If nil, the current one chooses it.
+    /// The id of the controller that should become the leader. If nil, the current leader chooses its successor.
     package var id: UInt64?
 
     package init(id: UInt64? = nil) {

@@ -26,7 +26,7 @@ package struct ModelName: Codable, Sendable, Hashable {
 
 package struct ModelGrant: Codable, Sendable, Hashable {
     package var model: String
-    /// The name of the account.
+    /// The name of the account that gains or loses access to the model.
     package var name: String
 
     package init(model: String, name: String) {
@@ -37,9 +37,9 @@ package struct ModelGrant: Codable, Sendable, Hashable {
 
 package struct ModelDescription: Codable, Sendable, Hashable {
     package var name: String
-    /// Nil if a call has removed a model that did not exist.
+    /// The model's UUID. Nil in the response to an attempt to remove a model that does not exist.
     package var uuid: String?
-    /// Whether the call has changed anything. Nil in a list.
+    /// Whether the call that returned this description added or removed the model. Nil in the response to `Model.List`.
     package var changed: Bool?
 
     package init(name: String, uuid: String? = nil, changed: Bool? = nil) {

@@ -27,15 +27,14 @@ package struct OutputOptions: ParsableArguments, Sendable {
         guard Terminal.write((self.format == .json ? json() : text()) + "\n") else { throw ExitCode.failure }
     }
 
-    /// Prints a failure on standard error. Programs still get the JSON on standard output.
+    /// Prints `text` as an error on standard error. With `--format json`, also prints `json` on standard output.
     package func printFailure(json: @autoclosure () -> String, text: String) throws {
         Terminal.printError(text)
         if self.format == .json { try self.print(json: json(), text: text) }
     }
 }
 
-/// Formats a duration in seconds with one decimal, for example `4.2s`. It is rounded down, so that a remaining time is
-/// never too long.
+/// Formats a duration in seconds with one decimal, for example `4.2s`. The value is rounded down, so that the text never overstates how much time is left.
 package func seconds(_ duration: Duration) -> String {
     let (seconds, attoseconds) = duration.components
     return "\(seconds).\(attoseconds / 100_000_000_000_000_000)s"

@@ -1,4 +1,4 @@
-/// The options, commands, keys, kinds of files and programs that earlier releases had, and what to use instead.
+/// The names that earlier releases accepted and this release rejects, such as options, commands and configuration keys. Each name has advice on what to use instead.
 package enum RemovedNames {
     private static let successors = [
         "--deadline-file": "use --address and --device for a floating address",

@@ -64,7 +64,7 @@ package enum Terminal {
 }
 
 extension String {
-    /// The text with a space for each control character.
+    /// A copy of this string in which each control character is replaced with a space.
     package var replacingControlCharacters: String {
         String(
             String.UnicodeScalarView(self.unicodeScalars.map { $0.properties.generalCategory == .control ? " " : $0 })

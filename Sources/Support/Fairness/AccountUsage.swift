@@ -1,11 +1,10 @@
-/// Whether an account that uses `own` units of a shared space may use more, if `free` units are left.
+/// Returns whether an account may use more of a shared capacity, such as a queue. The account already uses `own` units, and `free` units are unused.
 ///
-/// An account may use `factor` times the free space. By default, one account can thus fill three quarters of the space.
-/// Several busy accounts get equal parts, and always leave some space for others. This is the "dynamic threshold" of
+/// An account may use up to `factor` times as much as is still free. With the default of 3, a single account can fill three quarters of the capacity. Several busy accounts get equal parts, and always leave some capacity for others. This is the "dynamic threshold" of
 /// Choudhury and Hahne (1998).
 package func isWithinFairShare(_ own: Int, free: Int, factor: Int = 3) -> Bool { own < factor * free }
 
-/// How much of something each account uses.
+/// Counts how much of a shared capacity, such as a queue, each account uses.
 package struct AccountUsage: Sendable {
     private var amounts: [UInt64: Int] = [:]
     package private(set) var total = 0
@@ -14,7 +13,7 @@ package struct AccountUsage: Sendable {
 
     package subscript(account: UInt64) -> Int { self.amounts[account] ?? 0 }
 
-    /// Whether the account may use more of a space with this capacity; see `isWithinFairShare`.
+    /// Returns whether the account is still below its fair share of `capacity`, and so may use more; see `isWithinFairShare`.
     package func hasSpace(for account: UInt64, capacity: Int) -> Bool {
         isWithinFairShare(self[account], free: capacity - self.total)
     }

@@ -17,7 +17,7 @@ extension JSONValue {
         return .object(object)
     }
 
-    /// Creates an object of texts.
+    /// Creates a JSON object whose values are strings, with its keys in sorted order.
     package init(_ texts: [String: String]) {
         var object = JSONObject()
         for (key, text) in texts.sorted(by: <) { object.append(key, .string(text)) }

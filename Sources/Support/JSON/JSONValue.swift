@@ -103,7 +103,7 @@ extension JSONValue: ExpressibleByNilLiteral, ExpressibleByBooleanLiteral, Expre
     package init(floatLiteral value: Double) { self = .double(value) }
     package init(stringLiteral value: String) { self = .string(value) }
     package init(arrayLiteral elements: JSONValue...) { self = .array(elements) }
-    /// Creates an object from a literal such as `["id": 1]`. The program stops if a key occurs twice.
+    /// Creates an object from a literal such as `["id": 1]`. The process crashes if a key occurs twice.
     package init(dictionaryLiteral elements: (String, JSONValue)...) { self = .object(JSONObject(literal: elements)) }
 }
 
@@ -172,7 +172,7 @@ package struct JSONObject: Hashable, Sendable {
 }
 
 extension JSONObject: ExpressibleByDictionaryLiteral {
-    /// Creates an object from a literal such as `["id": 1]`. The program stops if a key occurs twice.
+    /// Creates an object from a literal such as `["id": 1]`. The process crashes if a key occurs twice.
     package init(dictionaryLiteral elements: (String, JSONValue)...) { self.init(literal: elements) }
 }
 

@@ -1,13 +1,13 @@
 package import NIOCore
 
-/// Appends JSON text to a `ByteBuffer`. Get one from `ByteBuffer.writeJSON(with:)`.
+/// Appends JSON text to a `ByteBuffer`. To get a writer, call `ByteBuffer.writeJSON(with:)`.
 ///
 /// The writer collects small pieces of text and appends them together, because each change of a `ByteBuffer` takes
 /// longer than copying a few bytes.
 @usableFromInline package struct JSONWriter: ~Copyable {
     /// The buffer on which `writeJSON(with:)` was called. Like `pending`, it is valid only during that call.
     fileprivate let buffer: UnsafeMutablePointer<ByteBuffer>
-    /// The first `pendingCount` bytes have been written, but are not in `buffer` yet.
+    /// Temporary storage for small pieces of text. Its first `pendingCount` bytes have not been appended to `buffer` yet.
     @usableFromInline let pending: UnsafeMutableRawBufferPointer
     @usableFromInline var pendingCount = 0
 

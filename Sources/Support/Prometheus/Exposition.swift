@@ -2,7 +2,7 @@ package import HoldfastUtilities
 
 /// Writes metrics in one of the text formats that Prometheus reads.
 package struct Exposition: Sendable {
-    /// The name of the metric that says how many lines with values were omitted from the page.
+    /// The name of the metric that counts the series that were omitted from the output because of `seriesLimit`.
     package static let omittedSeriesName = "holdfast_metrics_cut_series"
 
     private let format: MetricsFormat
@@ -17,11 +17,10 @@ package struct Exposition: Sendable {
         self.bytes.reserveCapacity(64 * 1024)
     }
 
-    /// Returns `families` as the text of one page. Families with the same name are combined. A family is omitted if an
-    /// earlier one has the same name but another kind.
+    /// Returns `families` as the text that Prometheus reads. Families with the same name are combined. A family is omitted if an earlier one has the same name but another kind.
     ///
-    /// The page has at most `seriesLimit` lines with values. Metrics that do not fit are omitted. The metric
-    /// `omittedSeriesName` at the end of the page says how many lines they would have needed.
+    /// The text has at most `seriesLimit` lines with values. Metrics that do not fit are omitted. The metric
+    /// `omittedSeriesName` at the end of the text says how many lines they would have needed.
     package static func text(
         of families: [MetricFamily],
         format: MetricsFormat = .openMetrics,
@@ -62,7 +61,7 @@ package struct Exposition: Sendable {
     // MARK: Families
 
     private mutating func append(_ family: MetricFamily) {
-        // The older format names a family after its samples, and has neither units nor the kind `info`.
+        // The Prometheus format is older than OpenMetrics. It includes endings such as `_total` in the family's name, and has neither units nor the kind `info`.
         let isOpenMetrics = self.format == .openMetrics
         let name = isOpenMetrics ? family.name : family.name + family.kind.ending
         let kind = family.kind == .info && !isOpenMetrics ? .gauge : family.kind
@@ -137,7 +136,7 @@ package struct Exposition: Sendable {
 }
 
 extension MetricSample {
-    /// The number of lines with values for this sample.
+    /// The number of lines that this sample needs in the exported text. A histogram needs one for each bucket, and two for its sum and count.
     fileprivate var size: Int {
         guard case .distribution(let distribution) = self.value else { return 1 }
         return distribution.counts.count + 2

@@ -1,6 +1,6 @@
 package import HoldfastUtilities
 
-/// All series with the same name, and their current values.
+/// A Prometheus metric: its name, kind and help text, and its current value for each combination of labels.
 package struct MetricFamily: Sendable, Hashable {
     package enum Kind: String, Sendable, Hashable, CaseIterable {
         /// A number that never decreases, except when it is reset to zero. `_total` is added to its name.

@@ -4,7 +4,7 @@ package import NIOCore
 package struct HTTPCodec {
     package let encoder: any RemovableChannelHandler
     package let decoder: any RemovableChannelHandler
-    /// The handler before the decoder. Only a server has one.
+    /// The handler that passes the received bytes to `decoder` in small pieces. Nil in a client.
     package var splitter: InputSplitter?
 
     package init(
@@ -46,10 +46,9 @@ package struct HTTPCodec {
     }
 }
 
-/// Passes received bytes to the HTTP decoder in small pieces, and can drop the rest.
+/// Passes received bytes to the HTTP decoder in pieces of 1 KiB. While `isDropping` is true, discards the bytes instead.
 ///
-/// The decoder cannot stop within a piece. One TLS record can contain 600 requests, which would block the event loop
-/// for milliseconds.
+/// The decoder always parses everything that it receives. One TLS record can contain 600 requests, and parsing them all would block the event loop for milliseconds. Small pieces let the server stop earlier.
 package final class InputSplitter: ChannelInboundHandler, RemovableChannelHandler {
     package typealias InboundIn = ByteBuffer
 

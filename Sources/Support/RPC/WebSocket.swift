@@ -16,8 +16,7 @@ package struct WebSocketViolation: Error, Sendable {
 /// Receives and sends the text messages of one connection, with NIOWebSocket's frames. Use it only on the channel's
 /// event loop.
 ///
-/// The last handler of the pipeline owns this object, and calls `next` after each `channelReadComplete`. Frames are
-/// decoded only then. So a server can stop between two requests, and can raise the size limit after a log-in.
+/// The last handler of the pipeline owns this object, and calls `next` after each `channelReadComplete`. Frames are decoded only when `next` is called. So a server can pause between two requests, and can raise `messageBytes` when the client has logged in.
 package final class WebSocket: ChannelInboundHandler {
     package typealias InboundIn = WebSocketFrame
 
@@ -29,7 +28,7 @@ package final class WebSocket: ChannelInboundHandler {
     package enum Event: Sendable {
         /// A complete text message.
         case text(ByteBuffer)
-        /// A ping or a pong. `next` has already answered a ping.
+        /// A ping or a pong arrived. The caller need not reply, because `next` has already sent the pong for a ping.
         case keepAlive
         /// The other end has sent a close frame. Answer with the same code, unless you have already sent a close frame.
         case close(code: UInt16?)
@@ -145,13 +144,13 @@ package final class WebSocket: ChannelInboundHandler {
 
     // MARK: Sending
 
-    /// Whether messages wait for `flush`.
+    /// Whether some written messages are still buffered until the next `flush`.
     package var hasUnsentBytes: Bool { self.buffers.unsent.readableBytes > 0 }
 
     /// Sends a text message, at the latest with the next `flush`.
     package func write(_ message: ByteBuffer) {
         self.write(.text, message)
-        // Send a full buffer immediately, so that the channel's writability shows a slow reader.
+        // Flush as soon as the buffer is full. The channel then becomes unwritable if the other end reads slowly, which tells the caller to stop writing.
         if self.buffers.unsent.readableBytes >= ConnectionBuffers.writeBytes { self.flush() }
     }
 
@@ -184,13 +183,12 @@ package final class WebSocket: ChannelInboundHandler {
     }
 }
 
-/// Keeps received bytes until they are decoded, and joins small writes, which would otherwise each need a TLS record.
+/// Buffers received bytes until they are decoded. Also combines small writes, because each would otherwise need its own TLS record.
 private final class ConnectionBuffers: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer
 
-    /// The largest number of bytes in one write. SwiftNIO SSL keeps a buffer as large as the largest write, and this
-    /// number of bytes and their encryption fit into 16 KiB.
+    /// The largest number of bytes in one write. SwiftNIO SSL keeps a buffer as large as its largest write. With this limit, the buffer stays within 16 KiB, including the overhead of the encryption.
     static let writeBytes = 16_000
 
     private(set) var context: ChannelHandlerContext?

@@ -7,9 +7,9 @@ import Synchronization
 /// Work is measured in bytes. Requests and new connections count as a fixed number of bytes, in addition to their size.
 package final class ClientBudget: Sendable {
     static let requestBytes = 1 << 10
-    /// The cost of a TLS handshake. It includes the first requests of the connection, up to the same number of bytes.
+    /// The number of bytes that a TLS handshake counts as. This also pays for the same number of bytes of the connection's first requests.
     static let connectionBytes = 8 << 10
-    /// The lowest cost of one read from a socket.
+    /// Each read from a socket counts as at least this many bytes.
     static let readBytes = 256
 
     private let bucket: Locked<TokenBucket>
@@ -19,7 +19,7 @@ package final class ClientBudget: Sendable {
     private let logins = Atomic(0)
     private let delays = Atomic(0)
 
-    /// Creates a budget that allows bursts of two seconds' worth of bytes.
+    /// Creates a rate limit of `bytesPerSecond`. After an idle period, it allows a burst of twice that many bytes.
     ///
     /// - Parameter step: if set, `charge` lengthens each wait so that it ends when the system's uptime is a multiple of
     ///   `step`. Clients that wait then continue at the same moment.
@@ -30,7 +30,7 @@ package final class ClientBudget: Sendable {
         self.bytesPerSecond = bytesPerSecond
     }
 
-    /// Counts work, and returns how long the client must wait before it can continue.
+    /// Charges `bytes` of work to this budget, and returns how long the client must wait to stay within the rate limit.
     package func charge(_ bytes: Int, now: Uptime = .sinceBoot()) -> Duration {
         let reserve = { cost in self.bucket.withLock { $0.reserve(cost, now: now) } }
         let delay = self.group?.share(bytes, of: self, now: now, reserve) ?? reserve(bytes)
@@ -42,36 +42,34 @@ package final class ClientBudget: Sendable {
 
     package func refund(_ bytes: Int) { self.bucket.withLock { $0.refund(bytes) } }
 
-    /// Refunds the cost of a connection whose client has logged in. So only clients without an account use up the
-    /// budget.
+    /// Gives back the cost of the TLS handshake when a client has logged in. So only clients that fail to log in use up the budget.
     func refundLogin() {
         self.refund(Self.connectionBytes)
         self.logins.add(1, ordering: .relaxed)
     }
 
-    /// The total time that `refundLogin` has refunded. When it grows, the delays that `charge` has returned become that
-    /// much shorter.
+    /// The bytes that `refundLogin` has given back so far, converted to time at this budget's rate. A waiting client can subtract any increase of this value from the delay that `charge` has returned.
     var refundedTime: Duration {
         .seconds(Self.connectionBytes) / self.bytesPerSecond * self.logins.load(ordering: .relaxed)
     }
 
-    /// When the budget will be in the same state as a new one.
+    /// The time at which the budget will have recovered from all charges so far.
     fileprivate var fullAt: Uptime { self.bucket.withLock { $0.fullAt } }
 
-    /// Whether the budget is in the same state as a new one.
+    /// Whether the budget has recovered from all charges, so that replacing it with a new one would change nothing.
     package var isUnused: Bool { self.fullAt <= .sinceBoot() }
 
-    /// Returns how often a client had to wait since the last call.
+    /// Returns how often `charge` has made a client wait since the previous call of this method, and resets the count.
     package func takeDelayCount() -> Int { self.delays.exchange(0, ordering: .relaxed) }
 }
 
 /// Limits the total rate of several budgets, and divides it equally among those that are in use. Thread-safe.
 ///
-/// A budget is in use until it is full again. So a client that needs less than an equal part never waits, and the
+/// A budget counts as in use until it has recovered from all its charges. So a client that needs less than an equal part never waits, and the
 /// others get the rest. This approximates "generalized processor sharing" (Parekh and Gallager, 1993).
 package final class BudgetGroup: Sendable {
     private struct Member: Comparable {
-        /// The earliest time at which the budget can be full.
+        /// When to check whether the budget is still in use. It cannot have recovered from its charges before this time.
         let checkAt: Uptime
         let budget: ClientBudget
 
@@ -81,10 +79,10 @@ package final class BudgetGroup: Sendable {
 
     private let inUse = Locked((queue: Heap<Member>(), ids: Set<ObjectIdentifier>()))
 
-    /// Creates a group whose total rate is that of one budget.
+    /// Creates a group. All its budgets together get the rate that one of them would get alone.
     package init() {}
 
-    /// Calls `reserve` with the cost of `bytes`, which grows with the number of budgets in use.
+    /// Multiplies `bytes` by the number of budgets in use, passes this cost to `reserve`, and returns the resulting delay. So each of n busy budgets gets 1/n of the rate.
     fileprivate func share(_ bytes: Int, of budget: ClientBudget, now: Uptime, _ reserve: (Int) -> Duration) -> Duration
     {
         self.inUse.withLock { inUse in

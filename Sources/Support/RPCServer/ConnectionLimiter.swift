@@ -1,37 +1,34 @@
 import DequeModule
 import NIOCore
 
-/// Pauses a connection before its log-in while its address has used up its budget. This handler comes before the TLS
-/// handler, so that it also delays the work of TLS. Use it only on the channel's event loop.
+/// Pauses a connection whose client has not logged in, while the client's IP address exceeds its rate limit (`ClientBudget`). This handler comes before the TLS handler, so that it also delays the TLS handshake. Use it only on the channel's event loop.
 final class ConnectionLimiter: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = Never
 
-    /// The event that later handlers receive when a pause has ended.
+    /// The event that the following handlers in the pipeline receive when the rate limit no longer pauses the connection.
     struct Resumed {}
 
-    /// A connection that uses at most this much memory is never closed because of its account's limit, in bytes.
+    /// When an account exceeds its memory limit, only connections that use more than this many bytes are closed.
     private static let smallMemory = 64 << 10
 
     let id: UInt64
     /// The client's IP address.
     private(set) var address: String
-    /// The first bytes from a trusted proxy, until its `ProxyHeader` is complete.
+    /// The bytes received so far from a trusted load balancer, while its `ProxyHeader` is incomplete. Otherwise nil.
     private var proxyBytes: ByteBuffer?
     private(set) var isLoggedIn = false
     private(set) var group: ConnectionGroup?
     /// When the TLS handler received its first bytes.
     private(set) var handshakeStart: NIODeadline?
-    /// Whether the latest read has filled the largest buffer, so that the socket probably has more bytes.
+    /// Whether the latest read returned the maximum number of bytes, which means that the socket probably has more.
     private(set) var hasUnreadBytes = false
     private let server: ServerContext
     private var context: ChannelHandlerContext?
-    /// The budgets that the client's work is charged to. The connection waits for one budget after the other. So a
-    /// client that waits for its own budget does not use up a shared budget.
+    /// The rate limits that apply until the client logs in: first that of its IP address, then the one that all addresses share. Work is charged to the second only after waiting for the first, so a client that exceeds its own limit cannot use up the shared one.
     private var budgets: [ClientBudget] = []
     private var pause: (timer: Scheduled<Void>, budget: ClientBudget, bytes: Int)?
-    /// The cost that has not been charged yet. It is negative at first, because the cost of the handshake includes the
-    /// first requests.
+    /// The work that has not been charged to `budgets` yet, in bytes. It is negative at first, because the charge for the TLS handshake also pays for the first requests.
     private var unpaidBytes = 0
     private var hasReceived = false
     private var delayed = Deque<ByteBuffer>()
@@ -73,8 +70,7 @@ final class ConnectionLimiter: ChannelDuplexHandler {
         if self.isLoggedIn {
             self.server.loggedOut()
         } else {
-            // The delayed work was not done. Without this refund, short connections could block their address for a
-            // long time.
+            // The connection closed during a pause, so refund the work that was charged but never done. Otherwise many short connections could use up the budget of their IP address for a long time.
             if let pause { pause.budget.refund(pause.bytes) }
             self.server.anonymous.remove(self.id, from: self.address)
         }
@@ -121,7 +117,7 @@ final class ConnectionLimiter: ChannelDuplexHandler {
 
     // MARK: Limits
 
-    /// Counts work of the client. The caller must not start further work while `isPaused` is true.
+    /// Charges `bytes` of work to the client's rate limits, which may pause the connection. The caller must not start further work while `isPaused` is true.
     func charge(_ bytes: Int) {
         guard self.hasBudget else { return }
         self.unpaidBytes += bytes
@@ -136,7 +132,7 @@ final class ConnectionLimiter: ChannelDuplexHandler {
         self.wait(for: budget, delay, bytes: bytes, thenPay: budgets.dropFirst())
     }
 
-    /// Waits in short steps, because each log-in of another client shortens the delay.
+    /// Pauses the connection for `delay`, and then charges `bytes` to the budgets in `others`. Checks the remaining delay every 100 ms, because each client that logs in gets a refund, which shortens the delay.
     private func wait(for budget: ClientBudget, _ delay: Duration, bytes: Int, thenPay others: ArraySlice<ClientBudget>)
     {
         guard let context = self.context else { return }
@@ -158,11 +154,11 @@ final class ConnectionLimiter: ChannelDuplexHandler {
         while let bytes = self.delayed.popFirst() { self.pass(bytes, context) }
         if hasBytes { context.fireChannelReadComplete() }
         context.fireUserInboundEventTriggered(Resumed())
-        // Ask all handlers again, because they may have stopped reading in the meantime.
+        // Send the read request through the whole pipeline, because another handler may have paused reading in the meantime.
         if isReadPostponed { context.channel.read() }
     }
 
-    /// Ends the limits for clients that have not logged in.
+    /// Records that the client has logged in, so that the limits for anonymous clients no longer apply. From now on, the connection's memory counts towards `group`.
     func logIn(group: ConnectionGroup?) {
         guard self.context != nil, !exchange(&self.isLoggedIn, with: true) else { return }
         self.server.anonymous.remove(self.id, from: self.address)

@@ -29,12 +29,11 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
 
     private enum Received {
         case request(HTTPRequestHead, body: ByteBuffer)
-        /// An invalid request, with its response.
+        /// An invalid request was received. The value is the error response to send.
         case invalid(HTTPResponse)
     }
 
-    /// If a client sends more requests than this without waiting, the server closes the connection after answering
-    /// these.
+    /// The maximum number of requests that wait for their response. When a client reaches it, the server answers the queued requests, ignores further ones, and closes the connection.
     private static let queueLimit = 32
 
     private let server: ServerContext
@@ -267,7 +266,7 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
         self.state = .closing
         self.queue = []
         self.acceptsRequests = false
-        // Read again, because TLS waits for the client to end its session too.
+        // Resume reading before closing. The TLS handler closes the channel only when it has read the client's reply to its shutdown message.
         self.context?.read()
         self.context?.close(promise: nil)
     }
@@ -363,7 +362,7 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
 
 extension HTTPConnectionHandler: ServerConnection {
     func checkTimeouts(now: NIODeadline) {
-        // A handshake that had to wait for its address's budget still gets the whole time.
+        // Count the time limit from the start of the TLS handshake, if it has begun. So the time that the connection was paused by the rate limit does not count against the client.
         let firstDeadline = (self.limiter.handshakeStart ?? self.opened) + self.server.limits.firstRequestTimeout
         if now > self.deadline ?? firstDeadline { self.closeChannel() }
     }

@@ -6,13 +6,13 @@ import NIOWebSocket
 /// Parses the messages of one connection, and passes the requests to its handler. Any thread can use it.
 final class RPCDispatcher: Sendable {
     enum Outcome: Sendable {
-        /// The request will be answered.
+        /// The request was accepted or rejected, and its response will arrive through `responses`. The caller has nothing more to do.
         case started
         /// The message is malformed, but it has an id. So the client receives an error.
         case answeredWithError
         /// The message cannot be answered. The caller must close the connection.
         case invalid(WebSocketViolation)
-        /// The request is a wait or a scan. The caller must check its limits, and then call `start`.
+        /// The request waits for an event or has a large response; see `RPCCallKind`. The caller must check the limits for such requests, and then call `start`.
         indirect case notStarted(RPCMessage, RPCCallKind)
     }
 
@@ -33,7 +33,7 @@ final class RPCDispatcher: Sendable {
         self.limits = limits
     }
 
-    /// Starts a message if it is an ordinary request. If `isDraining` is true, rejects it instead.
+    /// Parses a message, and passes it to the handler if it is an ordinary request. If `isDraining` is true, the server is stopping, and the request is rejected instead.
     ///
     /// - Parameter isAlone: whether the connection has no other ordinary request in progress. If so, the response does
     ///   not wait to be sent together with other responses.
@@ -69,7 +69,7 @@ final class RPCDispatcher: Sendable {
         )
     }
 
-    /// Returns the reply to a request of this size.
+    /// Creates the `RPCReply` that sends the response to the request `id`. `bytes` is the size of the request.
     func reply(to id: UInt64, _ spelling: RPCSpelling, kind: RPCCallKind = .ordinary, bytes: Int, isAlone: Bool = true)
         -> RPCReply
     {

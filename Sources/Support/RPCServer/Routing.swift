@@ -41,7 +41,7 @@ package enum RouteDecision: Sendable {
     )
     /// Send an ordinary HTTP response.
     case respond(HTTPResponse)
-    /// Send the response when the future succeeds. It must not fail.
+    /// Send the response that the closure's future provides. The future must not fail.
     case respondLater(@Sendable (any EventLoop) -> EventLoopFuture<HTTPResponse>)
 }
 

@@ -2,7 +2,7 @@ package import FoundationEssentials
 import Glibc
 import HoldfastUtilities
 
-/// Formats lines for the standard streams, and remembers the latest ones. Thread-safe.
+/// Formats log lines and program output for standard output and standard error. Also keeps the latest lines in memory for the command `logs`. Thread-safe.
 package final class Console: Sendable {
     /// One or more lines that were written together.
     package struct Batch: Sendable {
@@ -19,17 +19,16 @@ package final class Console: Sendable {
     /// Formatted lines.
     struct Output: Sendable {
         var bytes: [UInt8]
-        /// Nil for the agent's own lines.
+        /// The external program that wrote the lines. Nil for the agent's own log lines.
         var source: OutputSource?
-        /// How many bytes of the first line are its time and its name.
+        /// The length in bytes of the first line's prefix, which shows the time and the worker's name.
         var prefixLength = 0
     }
 
     private struct Memory {
         var lastNumber = 0
         var unfinished: [OutputSource: Batch] = [:]
-        /// Each program has its own limit, so that it cannot displace the lines of others. The key nil stands for the
-        /// agent.
+        /// The latest lines of each program, by worker name. The agent's own lines have the key nil. Each entry has its own size limit, so that one program cannot displace the lines of others.
         var recent: [String?: (batches: ArraySlice<Batch>, size: Int)] = [:]
     }
 
@@ -37,7 +36,7 @@ package final class Console: Sendable {
     private static let rememberedPrograms = 512
     private static let ownName = "agent"
     private static let lineFeed = UInt8(ascii: "\n")
-    /// The engine's messages already contain these values.
+    /// The metadata keys that the short form of an engine's log line omits, because the message already contains their values.
     private static let repeatedKeys: Set = [
         "event", "manifold", "generation", "attempt", "reason", "error", "retry-in-ms", "plugin",
     ]
@@ -68,7 +67,7 @@ package final class Console: Sendable {
         self.nameWidth.withLock { $0 = max($0, min(names.map(\.count).max() ?? 0, 24)) }
     }
 
-    /// Returns the bytes to write next to a stream. Call this in the order of the writes.
+    /// Returns the bytes that must be written to `stream` to show `output`. Call this in the order of the writes, because on a terminal the result depends on the previous output.
     func bytes(of output: Output, for stream: StandardStream) -> [UInt8] {
         guard self.terminals.contains(stream) else { return output.bytes }
         return self.cursors.withLock {
@@ -78,8 +77,7 @@ package final class Console: Sendable {
         }
     }
 
-    /// Remembers an unfinished line, whose secrets are already hidden, or forgets it if `line` is empty. Returns nil
-    /// unless a terminal must show it.
+    /// Stores a program's line that has no line feed yet, or removes the stored line if `line` is empty. The caller must already have hidden the secrets in it. Returns the formatted line if the stream is a terminal and the line is not empty, and otherwise nil.
     func format(unfinished line: [UInt8], from source: OutputSource, at time: Date = Date()) -> Output? {
         self.memory.withLock { memory in
             memory.lastNumber += 1
@@ -98,7 +96,7 @@ package final class Console: Sendable {
         return Output(bytes: prefix + text, source: source, prefixLength: prefix.count)
     }
 
-    /// Formats whole lines of a program.
+    /// Formats complete lines of an external program's output, and stores them for the command `logs`.
     func format(_ lines: [UInt8], from source: OutputSource, level: String = "info", at time: Date = Date()) -> Output {
         let lines = KnownSecrets.hide(inBytes: lines)
         self.remember(lines, of: source.worker, isOwn: false, at: time)
@@ -124,13 +122,13 @@ package final class Console: Sendable {
         return Output(bytes: result, source: source, prefixLength: prefix.count)
     }
 
-    /// Formats a line of the log, whose secrets are already hidden.
+    /// Formats one of the agent's own log lines, and stores it for the command `logs`. The caller must already have hidden the secrets in it.
     func format(_ line: LogLine) -> Output {
         let (isEvent, worker) = (line.metadata["event"] != nil, line.metadata["manifold"])
         let text = line.shortText(omitting: isEvent ? Self.repeatedKeys : ["manifold", "generation", "attempt"])
         self.remember(Array(text.utf8), of: worker, isOwn: true, isEvent: isEvent, at: line.time)
         guard self.terminals.contains(.errors) else { return Output(bytes: Array(line.text.utf8)) }
-        // The line about a shutdown overwrites the ^C that the terminal has printed.
+        // Begin the engine's messages with a carriage return, so that the message about a shutdown overwrites the ^C that the terminal has printed.
         let start = line.metadata["event"] == "engine" ? "\r" : ""
         return Output(bytes: Array((start + self.terminalPrefix(isEvent ? nil : worker, at: line.time) + text).utf8))
     }
@@ -148,7 +146,7 @@ package final class Console: Sendable {
     private func remember(_ lines: [UInt8], of worker: String?, isOwn: Bool, isEvent: Bool = false, at time: Date) {
         let start = lines.dropLast(Self.rememberedBytes).lastIndex(of: Self.lineFeed) ?? -1
         let (bytes, key) = (Array(lines[(start + 1)...]), isOwn ? nil : worker)
-        // Each batch also needs some memory of its own.
+        // Count at least 64 bytes for each batch, because storing it needs memory in addition to its text.
         func size(_ bytes: [UInt8]) -> Int { max(bytes.count, 64) }
         self.memory.withLock { memory in
             var own = memory.recent.removeValue(forKey: key) ?? ([], 0)
@@ -165,7 +163,7 @@ package final class Console: Sendable {
         }
     }
 
-    /// The remembered lines of one worker or of all, oldest first.
+    /// Returns the stored lines whose sequence number is greater than `number`, oldest first. Selects the lines of `worker` and its nested workers, or all lines if `worker` is nil.
     package func recent(of worker: String?, after number: Int, onlyUnfinished: Bool = false) -> [Batch] {
         self.memory.withLock { (onlyUnfinished ? [] : $0.recent.values.flatMap(\.batches)) + $0.unfinished.values }
             .filter { $0.number > number && (worker == nil || "\($0.worker ?? "")/".hasPrefix("\(worker ?? "")/")) }

@@ -17,7 +17,7 @@ public enum CurrentUnit {
 
     /// Returns a credential from `LoadCredential=` or `SetCredential=`.
     ///
-    /// systemd copies credentials to memory when it starts the service, at most 1 MiB. A reload does not renew them, so
+    /// systemd copies up to 1 MiB of credentials to memory when it starts the service. A reload does not renew them, so
     /// restart the service after a credential has changed.
     ///
     /// - Throws: `SystemdError` if the unit has no such credential.

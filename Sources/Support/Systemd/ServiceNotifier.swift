@@ -32,10 +32,9 @@ public struct ServiceNotifier: Sendable {
         /// The service has begun to stop. This starts the stop time-out: systemd ends the service if it still runs
         /// after `TimeoutStopSec=`. So send this state only if the process will exit.
         case stopping
-        /// The service works. Send this more often than `watchdogTimeout`.
+        /// The service is still working. Send this state at intervals shorter than `watchdogTimeout`, or systemd ends the service.
         case watchdog
-        /// The current start, reload or stop may take this much longer, counted from now. A longer time-out also
-        /// postpones the watchdog, so extend it in small steps.
+        /// Asks systemd to allow this much more time, counted from now, for the current start, reload or stop. systemd also postpones its watchdog by this time, so send several short extensions instead of one long one.
         case extendTimeout(Duration)
         /// A line of text that `systemctl status` shows. The text is cut to about 2,000 bytes, because systemd drops a
         /// whole message of more than 4,096 bytes, including a `ready` in that message.
@@ -76,14 +75,13 @@ public struct ServiceNotifier: Sendable {
         return holdfast_sd_notify(0, states.map(\.assignment).joined(separator: "\n")) > 0
     }
 
-    /// Sends the message of another process unchanged.
+    /// Passes on to systemd, unchanged, an `sd_notify` message that another process has sent to this one.
     package func forward(_ message: String) { holdfast_sd_notify(0, message) }
 
     /// Blocks until systemd has processed all earlier messages, but at most for five seconds. Returns whether systemd
     /// has processed them.
     ///
-    /// Call this if a child process exits right after a message. systemd can otherwise no longer find the unit of the
-    /// sender.
+    /// Call this in a child process of the service that exits right after it has sent a message. Once the sender has exited, systemd can no longer find out which unit the message belongs to.
     ///
     /// This method sends `BARRIER=1` in a separate message, because systemd ignores `READY=1` in a message that
     /// contains `BARRIER=1`.
@@ -125,8 +123,7 @@ public struct ServiceNotifier: Sendable {
 
     /// Runs `reload`, and reports its beginning and its end, as a unit with `Type=notify-reload` requires.
     ///
-    /// A reload ends only with `READY=1`, so this method sends that message even if `reload` throws an error. Nothing
-    /// is reported before the service is ready, because `READY=1` would then also end the start.
+    /// systemd considers a reload finished only when it receives `READY=1`, so this method sends that message even if `reload` throws an error. If the service has not reported `ready` yet, nothing is sent, because systemd would take `READY=1` to mean that the service has started.
     ///
     /// - Throws: the error of `reload`.
     public func reloading<Failure>(_ reload: () async throws(Failure) -> Void) async throws(Failure) {

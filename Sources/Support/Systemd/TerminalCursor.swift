@@ -5,7 +5,7 @@ import HoldfastUtilities
 struct TerminalCursor {
     /// Whether the terminal can erase a line.
     let canRedraw: Bool
-    /// Ends the colours of an unfinished line.
+    /// The bytes that end an unfinished line: a line feed, after a code that resets the colours if colours are in use.
     let lineEnd: [UInt8]
     private var unfinished: (source: OutputSource, text: [UInt8])?
 

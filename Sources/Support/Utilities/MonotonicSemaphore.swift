@@ -1,6 +1,6 @@
 import Glibc
 
-/// A semaphore whose time-out does not change when the wall clock is set. Thread-safe.
+/// A semaphore whose time-out is not affected by changes of the system's date and time. Thread-safe.
 ///
 /// `DispatchSemaphore` waits until a date on the wall clock; see findings/dispatch-semaphore-uses-wall-clock.sh.
 package final class MonotonicSemaphore: @unchecked Sendable {

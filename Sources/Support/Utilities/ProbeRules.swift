@@ -1,6 +1,6 @@
-/// The schedule of probes, which workers, program files and `lease run` share.
+/// Decides when to run probes, which check whether a service is ready or still works. Workers, external programs and `holdfast lease run` all use these rules.
 ///
-/// A probe receives its time limit, and returns nil if it succeeds, or else its problem. The functions throw if the
+/// A probe is a closure that receives its time limit. It returns nil if the check succeeds, and otherwise a description of the problem. The functions throw if the
 /// task is cancelled.
 package enum ProbeRules {
     // The defaults for external programs.
@@ -9,16 +9,16 @@ package enum ProbeRules {
 
     private static let firstPause = Duration.milliseconds(50)
 
-    /// Repeats a probe until it succeeds. The time limit is the interval, but at least a second.
+    /// Repeats a probe until it succeeds. Each attempt has `interval` as its time limit, but at least one second.
     ///
-    /// The pauses grow with the time that the start has taken, until the probes have their interval.
+    /// The first attempts follow each other quickly, so that a fast start is noticed early. The pauses then grow with the elapsed time, until there is one attempt per `interval`.
     package static func waitUntilReady(
         every interval: Duration,
         clock: some Clock<Duration>,
         probe: (Duration) async throws -> String?
     ) async throws {
         let start = clock.now
-        // A slow probe gets an equally long pause, so that it leaves processor time to the service.
+        // Pause for at least as long as the probe took, so that a slow probe leaves processor time for the starting service.
         func pause(afterProbe time: Duration) -> Duration {
             max(Self.firstPause, start.duration(to: clock.now) / 5, time)
         }
@@ -27,8 +27,7 @@ package enum ProbeRules {
         }
     }
 
-    /// Repeats the probe of a ready service until it has failed too often in a row, and returns the reason. The time
-    /// limit is the interval.
+    /// Probes a ready service once per `interval` until the probe has failed `failures` times in a row. Then returns a description of the last failure. Each attempt has `interval` as its time limit.
     package static func waitUntilStuck(
         every interval: Duration,
         failures: Int = Self.failureLimit,
@@ -43,7 +42,7 @@ package enum ProbeRules {
         }
     }
 
-    /// - Parameter longestPause: receives the time that an attempt has taken, and limits the pause after it.
+    /// Repeats `attempt` at least once per `interval` until it returns a value. `longestPause` receives the time that an attempt has taken, and returns the longest pause before the next one.
     private static func repeating<Result>(
         every interval: Duration,
         longestPause: (Duration) -> Duration,

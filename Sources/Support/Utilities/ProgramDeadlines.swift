@@ -1,4 +1,4 @@
-/// When an external program gets its stop signal and SIGKILL, unless newer deadlines postpone this.
+/// The times at which an external program that runs under a lease is sent its stop signal, and then SIGKILL. Each extension of the lease replaces them with later times.
 package struct ProgramDeadlines: Codable, Hashable, Sendable {
     package var stop: Uptime
     package var kill: Uptime
@@ -8,14 +8,13 @@ package struct ProgramDeadlines: Codable, Hashable, Sendable {
         self.kill = kill
     }
 
-    /// The deadlines of a program that runs under several leases. Nil if there are none.
+    /// Combines the deadlines of several leases by taking the earliest of each kind. Returns nil if `all` is empty.
     package init?(earliestOf all: [ProgramDeadlines]) {
         guard let stop = all.map(\.stop).min(), let kill = all.map(\.kill).min() else { return nil }
         self.init(stop: stop, kill: kill)
     }
 
-    /// Calls `send` after each change of one of the leases, until the task is cancelled. `send` must read and send the
-    /// current deadlines.
+    /// Calls `send` whenever one of the streams reports that its lease has changed, until the task is cancelled. `send` must read the program's current deadlines and pass them on.
     package static func follow(_ changes: [AsyncStream<Void>], send: @escaping @Sendable () -> Void) async {
         // Without this lock, older deadlines could be sent after newer ones.
         let lock = Locked(())
@@ -25,6 +24,5 @@ package struct ProgramDeadlines: Codable, Hashable, Sendable {
     }
 }
 
-/// The environment variable with the tokens under which a program runs. A nested `lease run` must not wait for their
-/// leases.
+/// The name of the environment variable that lists the fencing tokens of all leases under which a program runs. If the program itself calls `lease run` for one of these leases, it would wait forever, so the variable is used to reject that call.
 package let outerTokensVariable = "HOLDFAST_OUTER_TOKENS"

@@ -1,5 +1,4 @@
-/// How a service competes for its lease. The options of `lease run` and the keys of program files both create this
-/// value.
+/// The settings with which a program claims its lease. They come either from the options of `holdfast lease run`, or from the program's entry in the configuration of `holdfast-agent`.
 package struct ServiceLease: Sendable {
     package static let defaultDuration = Duration.seconds(30)
     package static let durations = Duration.seconds(2)...Duration.seconds(86_400)

@@ -129,8 +129,7 @@ package final class RPCClient: Sendable {
     ///   must not block, because it usually runs on the connection's event loop. But if the connection is already
     ///   closed, it runs on the current thread before this method returns.
     ///
-    /// With `mayWait`, the call is delayed for up to 50 ms if another such call was sent just before. The delayed calls
-    /// share one write, so the server wakes up only once for them. Any other call ends the delay.
+    /// If `mayWait` is true, the call can be delayed for up to 50 ms, so that it shares one write with other such calls. The server then wakes up only once for all of them. The first such call after a quiet period is not delayed, and a call without `mayWait` sends all delayed calls at once.
     package func begin(
         facade: String,
         version: Int,
@@ -206,7 +205,7 @@ final class RPCClientHandler: ChannelInboundHandler {
 
     /// The maximum size of a response, in bytes. Lists of leases can be long.
     private static let maximumBytes = 16 << 20
-    /// The shortest time between two writes that contain only calls with `mayWait`.
+    /// The shortest time between two batches of calls that may be delayed (`Call.mayWait`).
     private static let batchInterval = TimeAmount.milliseconds(50)
 
     let socket = WebSocket(role: .client, messageBytes: maximumBytes, framesPerMessage: 4_096)
@@ -215,7 +214,7 @@ final class RPCClientHandler: ChannelInboundHandler {
     private var timer: Scheduled<Void>?
     private var timerDeadline = NIODeadline.distantFuture
     private var isClosing = false
-    /// The earliest time at which calls with `mayWait` are sent on their own.
+    /// The earliest time at which the next batch of delayed calls (`Call.mayWait`) is sent, unless an urgent call sends them sooner.
     private var nextBatch = NIODeadline.distantPast
     private var isBatchScheduled = false
     private let eventLoop: any EventLoop
