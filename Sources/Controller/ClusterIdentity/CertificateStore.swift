@@ -6,15 +6,14 @@ import HoldfastUtilities
 /// All methods use files, and block the calling thread. If a method throws an error, the current certificates stay in
 /// use.
 ///
-/// The authority is replaced in three steps: `trust`, `useNextAuthority` and `removeOtherAuthorities`. All controllers
-/// must complete one step before any begins the next. Each step can be repeated.
+/// Replacing the cluster's certificate authority takes three steps: `trust`, `useNextAuthority` and `removeOtherAuthorities`. All controllers must complete one step before any begins the next. Each step can be repeated.
 package final class CertificateStore: Sendable {
     private let cluster: ClusterDescription
     private let files: IdentityFiles?
     private let certificates: Locked<Certificates>
     /// Held while the files are used. Reading `current` does not wait for this lock.
     private let fileLock = Locked(())
-    /// See `TLSSettings.names`.
+    /// Additional host names and IP addresses for the controller's certificate, from `TLSSettings.names`.
     private let names = Locked<[String]>([])
 
     init(_ current: Certificates, cluster: ClusterDescription, files: IdentityFiles?) {
@@ -25,7 +24,7 @@ package final class CertificateStore: Sendable {
 
     package var current: Certificates { self.certificates.withLock { $0 } }
 
-    /// Whether this controller has the key of an authority, so that it can renew its own certificate.
+    /// Whether this controller has the private key of a certificate authority, so that it can renew its own certificate.
     package var canRenew: Bool { (try? self.files?.signer(of: self.cluster)) != nil }
 
     /// Loads the certificate files if they have changed. Then renews the controller's certificate if its renewal is
@@ -37,11 +36,10 @@ package final class CertificateStore: Sendable {
         try self.replaceKey(now: now)
     }
 
-    /// Uses the operator's certificate from `settings`, and adds missing names to the controller's own certificate.
-    /// Returns whether the operator's certificate has changed.
+    /// Applies the TLS settings. Loads the external certificate that the operator has configured for clients, and reissues the controller's own certificate if it lacks one of `settings.names`. Returns whether the external certificate has changed.
     package func apply(_ settings: TLSSettings, now: Date) throws(IdentityError) -> Bool {
         self.names.withLock { $0 = settings.names }
-        // A problem with one of the two certificates must not affect the other.
+        // Throw this error only at the end, so that an invalid external certificate does not prevent the update of the controller's own certificate.
         let isReplaced = Result { () throws(IdentityError) in try self.useExternal(settings.read(), now: now) }
         if !settings.names.isEmpty, let own = try? Certificate(pem: self.current.controller.certificate),
             !settings.names.allSatisfy(own.isValid)
@@ -58,8 +56,7 @@ package final class CertificateStore: Sendable {
         return true
     }
 
-    /// Copies the operator's certificate from an earlier store, because the files of that certificate may be invalid by
-    /// now.
+    /// Copies the external certificate, which the operator has configured for clients, from an earlier store. Reading it from its files again could fail, because they may have become invalid in the meantime.
     package func inherit(from earlier: CertificateStore) {
         let external = earlier.current.external.withLock { $0 }
         self.current.external.withLock { $0 = external }
@@ -86,14 +83,14 @@ package final class CertificateStore: Sendable {
         return contents
     }
 
-    /// The fingerprint of the authority that was last passed to `trust`. `nil` after `removeOtherAuthorities`.
+    /// The fingerprint of the certificate authority that will replace the current one, as last passed to `trust`. `nil` after `removeOtherAuthorities`.
     package var nextAuthority: String? {
         self.files.flatMap {
             try? Certificate(pem: $0.signer(of: self.cluster, key: $0.nextAuthorityKey).pem.certificate).fingerprint
         }
     }
 
-    /// Trusts another authority in addition to the current ones, and stores its key.
+    /// Trusts the certificate authority `next` in addition to the current ones, and stores its private key.
     package func trust(_ next: CertificateAndKey, now: Date) throws(IdentityError) {
         try self.change(now: now) { files in
             let certificate = try Certificate(pem: next.certificate)
@@ -108,7 +105,7 @@ package final class CertificateStore: Sendable {
         }
     }
 
-    /// Replaces this controller's key and certificate with ones from the authority that was passed to `trust`.
+    /// Replaces this controller's private key and certificate. The authority that was passed to `trust` issues the new certificate.
     package func useNextAuthority(now: Date) throws(IdentityError) {
         try self.change(now: now) { files in
             let next = try files.signer(of: self.cluster, key: files.nextAuthorityKey)
@@ -118,15 +115,14 @@ package final class CertificateStore: Sendable {
         }
     }
 
-    /// Trusts only the authority whose key is in `ca.key`. Throws if another authority has issued this controller's
-    /// certificate.
+    /// Stops trusting all certificate authorities except the one whose private key is in `ca.key`. Throws if this controller's certificate still comes from one of the others.
     package func removeOtherAuthorities(now: Date) throws(IdentityError) {
         try self.change(now: now) { files in
             [files.authority: try files.signer(of: self.cluster).pem.certificate, files.nextAuthorityKey: ""]
         }
     }
 
-    /// Checks the new file contents that `changes` returns by path. Then writes the files and uses them.
+    /// Calls `changes`, which returns new file contents, keyed by path. Checks these contents, writes the files, and then uses the new certificates.
     private func change(now: Date, _ changes: (IdentityFiles) throws -> [String: String]) throws(IdentityError) {
         guard let files = self.files else { throw IdentityError(.missing, "this controller's identity has no files") }
         do {

@@ -26,18 +26,17 @@ package struct Certificates: Sendable {
     let controller: CertificateAndKey
     let serverTLS: NIOSSLContext
     let peerTLS: NIOSSLContext
-    /// Like `serverTLS`, but uses `external` if there is one, unless the client asks for the name `juju-apiserver`.
+    /// The TLS context of the port for clients. It presents `external` if that is set. Otherwise, or if the client asks for the host name `juju-apiserver`, it presents the controller's own certificate.
     let clientPortTLS: NIOSSLContext
-    /// The operator's certificate, if there is one. Renewed copies of these certificates share this value.
+    /// The certificate that the operator has configured for clients, if any. It is shared by reference, so it stays in use when the controller's own certificate is renewed.
     let external: Locked<ExternalCertificate?>
 
-    /// When the first of the certificates in use expires.
+    /// The earliest expiry of the controller's certificate, its issuer and the external certificate.
     package var expiry: Date {
         min(self.own.expiry, self.issuer.expiry, self.external.withLock { $0?.expiry } ?? .distantFuture)
     }
 
-    /// Whether an authority that `earlier` trusted is not trusted any more. Connections that relied on that authority
-    /// must then be closed.
+    /// Whether `earlier` trusted a certificate authority that these certificates no longer trust. Connections that relied on that authority must then be closed.
     package func hasRemovedAuthority(since earlier: Certificates) -> Bool {
         !earlier.authorities.allSatisfy(self.authorities.contains)
     }
@@ -112,7 +111,7 @@ package struct Certificates: Sendable {
 
             var server = TLSConfiguration.makeServerConfiguration(certificateChain: chain, privateKey: privateKey)
             server.minimumTLSVersion = .tlsv12
-            // The default also allows P-384, with which a client could make each handshake several times as expensive.
+            // The default list also has the curve P-384. A client that chose it would make each handshake several times as expensive for the server.
             server.curves = [.x25519_MLKEM768, .x25519, .secp256r1]
             server.certificateVerification = .optionalVerification
             server.trustRoots = roots

@@ -15,8 +15,7 @@ package struct ClusterController: Sendable, Hashable, Codable {
         self.peerAddress = peerAddress
     }
 
-    /// Creates a controller from `HOST:PORT`, optionally followed by a comma and the address for other controllers.
-    /// That address is `PORT + 100` by default.
+    /// Parses `addresses`, which is `HOST:PORT`, optionally followed by a comma and the address to which other controllers connect. The second address defaults to the same host with the port `PORT + 100`.
     package init(id: UInt64, addresses: Substring) {
         let parts = addresses.split(separator: ",", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
         let usual = (try? HostAndPort(parts[0])).map { HostAndPort(host: $0.host, port: $0.port + 100).description }
@@ -71,7 +70,7 @@ package struct Account: Sendable, Hashable, Codable {
         case tokenHash = "token-sha256"
     }
 
-    /// A new token with 256 random bits.
+    /// Returns a new login token with 256 random bits.
     package static func randomToken() -> String {
         var generator = SystemRandomNumberGenerator()
         return hexadecimal((0..<32).map { _ in UInt8.random(in: .min ... .max, using: &generator) })
@@ -87,18 +86,18 @@ func hexadecimal(_ bytes: [UInt8]) -> String {
 
 /// The controllers and accounts of a cluster. Each controller has a copy in the file `cluster.json`.
 package struct ClusterDescription: Sendable, Hashable, Codable {
-    /// The version of the whole data directory.
+    /// The format version of the whole data directory that this release writes.
     package static let currentVersion = 2
 
     package var version: Int
     package var clusterID: String
     /// The id of the controller that has this copy of the description.
     package var controllerID: UInt64
-    /// The UUID of the cluster's only model. `holdfastd bootstrap` chooses it.
+    /// The UUID of the cluster's first model (a separate set of leases). `holdfastd bootstrap` chooses it.
     package var model: String
     package var controllers: [ClusterController]
     package var accounts: [Account]
-    /// The largest id that the cluster has used. `nil` if its members have never changed.
+    /// The largest controller id that the cluster has ever assigned. `nil` if its members have never changed.
     package var lastID: UInt64?
 
     package init(
@@ -132,8 +131,7 @@ package struct ClusterDescription: Sendable, Hashable, Codable {
 
     /// Checks a list of controllers, whose ids begin with 1.
     ///
-    /// - Parameter isNew: whether these controllers are founding a new cluster. Only an existing cluster can have an
-    ///   even number of controllers.
+    /// - Parameter isNew: whether these controllers are creating a new cluster. Only an existing cluster can have an even number of controllers.
     package static func validate(_ controllers: [ClusterController], isNew: Bool = true) throws(IdentityError) {
         var cluster = Self(clusterID: "", controllerID: 1, model: "", controllers: controllers, accounts: [])
         cluster.lastID = isNew ? nil : UInt64(controllers.count)

@@ -2,13 +2,12 @@ package import FoundationEssentials
 import HoldfastUtilities
 package import NIOSSL
 
-/// The identity of this controller: its cluster, and its certificates. Copies share the certificates, which can be
-/// renewed.
+/// The identity of this controller: its cluster, and its certificates. All copies of this value share the certificates, so a renewal affects every copy.
 package struct ControllerIdentity: Sendable {
     /// The description of the cluster at the time when the identity was loaded. `members` has the current controllers.
     package let cluster: ClusterDescription
     package let members: MemberList
-    /// `nil` if the controller has no data directory, as in tests.
+    /// The record of controller starts that is used to detect a disk that was set back to an earlier state. `nil` if the controller has no data directory, as in tests.
     package var starts: StartHistory?
     package let certificates: CertificateStore
 

@@ -1,7 +1,6 @@
 import HoldfastUtilities
 
-/// How a controller without data becomes a member of a cluster. The controller queries the other controllers. Then it
-/// founds a cluster, joins one, or waits.
+/// The protocol with which an empty controller (one without data) becomes a member of a cluster. The controller queries the other controllers. Then it creates ("founds") a cluster, joins one, or waits.
 ///
 /// The calls use the port for controllers. Both sides prove with their certificates that they have the `ClusterSecret`.
 /// Release 0.8 sends none of the optional fields except `replacedID`.
@@ -9,9 +8,9 @@ package enum Enrolment {
     package static let path = "/enrolment"
 
     package enum Method: String, Sendable {
-        /// Returns an `Answer`.
+        /// Asks a controller to describe itself. The result is an `Answer`.
         case describe = "Describe"
-        /// Takes a `Request`, and returns the contents of the new controller's files, by their paths.
+        /// Asks the leader to add the caller to the cluster. Takes a `Request`, and returns the contents of the new controller's files, keyed by path.
         case admit = "Admit"
     }
 
@@ -19,21 +18,21 @@ package enum Enrolment {
     package struct Answer: Codable, Sendable, Hashable {
         package enum State: Codable, Sendable, Hashable {
             case empty
-            /// The controller may be about to store its first data.
+            /// The controller is creating or joining a cluster, so it may be about to store its first data.
             case enrolling
             /// The controller is a member of a cluster. `leadingTerm` is nil unless the controller is the leader.
             case member(cluster: String, leadingTerm: UInt64?)
         }
 
-        /// The responder's own address. Stale DNS can lead two names to the same controller.
+        /// The address that the responding controller has in its own settings. It can differ from the queried address, because stale DNS can resolve two names to the same controller.
         package let address: String
         package let state: State
         /// The members of the cluster if the responder is a member. Otherwise, the controllers in the responder's
         /// settings.
         package let controllers: [ClusterController]
-        /// A random text that identifies the process of an empty controller.
+        /// A random id of the responding process, set by controllers that have no data yet. It shows whether an address really reaches that process.
         package var process: String?
-        /// Why an empty controller must not found a cluster; see `ClusterSecret.objection`.
+        /// Why this controller's secret does not allow it to create a new cluster, or nil if it does; see `ClusterSecret.objection`.
         package var objection: String?
         package var protocols: ClosedRange<UInt16>? = FormatVersion.peerProtocols
 
@@ -45,11 +44,9 @@ package enum Enrolment {
     package struct Request: Codable, Sendable, Hashable {
         package let cluster: String
         package let controller: ClusterController
-        /// The id of the former member at this address. The leader compares this id, so that a delayed request cannot
-        /// remove a member that a later request has added.
+        /// The id of the former member at the caller's address, which the caller replaces. The leader checks that this is still the member at that address. Otherwise a delayed request could remove a member that a later request has added.
         package let replacedID: UInt64?
-        /// The caller's `Answer.process`. The leader checks that the process at the caller's address answers with the
-        /// same value.
+        /// The random id of the calling process; see `Answer.process`. The leader queries the caller's address and expects the same id, to verify that the address really reaches the caller.
         package let process: String?
     }
 
@@ -59,11 +56,11 @@ package enum Enrolment {
         case wait(reason: String)
     }
 
-    /// Decides what an empty controller does next.
+    /// Decides whether a controller without data creates a cluster, joins one, or waits.
     ///
     /// - Parameters:
     ///   - own: the controller's description of itself.
-    ///   - hasBackup: whether the controller would found the cluster from a backup.
+    ///   - hasBackup: whether the controller would create the cluster from a backup.
     ///   - answers: the answer from each address that was queried, including the controller's own address.
     ///   - problems: why other addresses have not answered.
     package static func step(
@@ -98,8 +95,7 @@ package enum Enrolment {
                     + "If their data is lost, see 'Restore a backup' in containers.md"
             )
         }
-        // A leader of release 0.8 does not verify the address. So this controller must have received its own answer
-        // from that address.
+        // A leader of release 0.8, which sends no `protocols`, does not verify that the address reaches this controller. In that case, verify it here: the query of our own address must have been answered by this process.
         guard leader.protocols != nil || answers[own.address]?.process == own.process else {
             return .wait(reason: "\(own.address) does not lead to this controller: check \"address\" and DNS")
         }
@@ -108,7 +104,7 @@ package enum Enrolment {
         return .join(leader: leader.address, request)
     }
 
-    /// Decides what an empty controller does if no member of a cluster answers.
+    /// Decides what a controller without data does if none of the controllers that answered belongs to a cluster.
     private static func foundingStep(
         of own: Answer,
         hasBackup: Bool,

@@ -11,9 +11,9 @@ package struct IdentityFiles: Sendable, Hashable {
     package var authority: String { "\(self.directory)/ca.pem" }
     package var certificate: String { "\(self.directory)/controller.pem" }
     package var privateKey: String { "\(self.directory)/controller.key" }
-    /// The key with which the controller renews its certificate. This file is optional.
+    /// The path of the certificate authority's private key, with which the controller renews its certificate. This file is optional.
     package var authorityKey: String { "\(self.directory)/ca.key" }
-    /// The key of the authority that will replace the current one. This file is usually missing or empty.
+    /// The path of the private key of the certificate authority that will replace the current one. This file is usually missing or empty.
     var nextAuthorityKey: String { "\(self.directory)/next-ca.key" }
 
     /// Writes a new identity. Throws if the directory already contains one.
@@ -75,7 +75,7 @@ package struct IdentityFiles: Sendable, Hashable {
     /// Throws if another release has written the data directory in a format that this release cannot read. Changes no
     /// file.
     ///
-    /// Accepts a missing or damaged `cluster.json`, which `readDescription` reports.
+    /// Does not throw if `cluster.json` is missing or damaged, because `readDescription` reports that.
     package func checkVersion() throws(IdentityError) {
         struct Versioned: Decodable { let version: Int }
         guard
@@ -116,7 +116,7 @@ package struct IdentityFiles: Sendable, Hashable {
     /// Whether a certificate with this expiry should be renewed. That is the case in the last third of its lifetime.
     static func isDue(_ expiry: Date, now: Date) -> Bool { expiry < now + ClusterAuthority.year / 3 }
 
-    /// Returns the trusted authority whose key is in the file `key`, by default in `authorityKey`.
+    /// Returns the trusted certificate authority whose private key is in the file at the path `key`. The default path is `authorityKey`.
     func signer(of cluster: ClusterDescription, key: String? = nil) throws -> ClusterAuthority {
         let path = key ?? self.authorityKey
         guard let text = try? self.read(path), let key = try? PrivateKey(pem: text),

@@ -1,6 +1,6 @@
 import HoldfastUtilities
 
-/// The controllers of a cluster, according to the information that one controller has.
+/// The controllers of a cluster, as one controller has last recorded them. The list can be out of date.
 package struct Members: Sendable, Hashable {
     package var controllers: [ClusterController]
     /// The largest id that a controller of this cluster has ever had. `nil` if the members have never changed.

@@ -1,13 +1,12 @@
 import FoundationEssentials
 import HoldfastUtilities
 
-/// The latest starts of a controller, each with a random id. A copy of a disk lacks the starts that came after the copy
-/// was made.
+/// Records each time that a controller was started, with a random id for each start. A disk that was restored from a copy lacks the later starts, which is how other controllers detect it.
 package struct Starts: Sendable, Hashable, Codable {
     /// The number of ids that are kept.
     package static let limit = 64
 
-    /// The number of all starts.
+    /// How often the controller has been started in total.
     package var count: UInt64
     /// The ids of the latest starts, oldest first.
     package var ids: [UInt64]
@@ -22,7 +21,7 @@ package struct Starts: Sendable, Hashable, Codable {
         self.ids = self.ids.suffix(Self.limit - 1) + [id]
     }
 
-    /// Whether these starts include the last one of `earlier`. Also true if that start is too old to compare its id.
+    /// Whether this record continues `earlier`, which means that it contains the last start in `earlier`. Also true if that start is so old that its id is no longer kept.
     package func follow(_ earlier: Starts) -> Bool {
         guard self.count >= earlier.count else { return false }
         let distance = self.count - earlier.count
@@ -30,16 +29,14 @@ package struct Starts: Sendable, Hashable, Codable {
     }
 }
 
-/// The starts of this controller, and the last start that it has seen of each other controller. Thread-safe.
+/// Detects a controller whose disk or virtual machine was set back to an earlier time. Thread-safe.
 ///
-/// Controllers exchange their starts when they connect. If a controller lacks a start that another controller has seen,
-/// its disk or virtual machine was set back to an earlier time. The same is true if it lacks a committed log entry that
-/// it has acknowledged.
+/// Each controller records every time that it is started, and sends this record to the others when they connect. A controller was set back if its record lacks a start that it has reported before, or if its log lacks a committed entry that it has acknowledged before.
 package final class StartHistory: Sendable {
     private struct Stored: Codable, Equatable {
         var own = Starts()
         var peers: [String: Starts] = [:]
-        /// The last committed entry that each controller has acknowledged to this one.
+        /// For each controller id, the index of the last committed log entry which that controller has reported as stored.
         var acknowledged: [UInt64: UInt64] = [:]
         /// Why this controller must never run again.
         var refusal: String?
@@ -55,10 +52,9 @@ package final class StartHistory: Sendable {
     private let path: String
     private let state: Locked<State>
 
-    /// Reads the history from a file, which may be missing, and saves a new start.
+    /// Reads the history from a file, which may be missing. Then records that the controller has started again, and saves the file.
     ///
-    /// If the disk is full, the controller continues without a new start. Throws with the code `refused` if the
-    /// controller must not run.
+    /// If the disk is full, the controller runs without recording this start. Throws an error with the code `refused` if the history says that this controller must never run again.
     package init(path: String) throws(IdentityError) {
         var stored = Stored()
         if FileManager.default.fileExists(atPath: path) {
@@ -78,11 +74,10 @@ package final class StartHistory: Sendable {
         if (try? self.save()) == nil { self.change { $0.stored = stored } }
     }
 
-    /// The starts to send to other controllers. `nil` if none could be saved so far.
+    /// The record of this controller's own starts, to send to other controllers. `nil` if no start could be saved so far.
     package var own: Starts? { self.state.withLock { $0.stored.own.ids.isEmpty ? nil : $0.stored.own } }
 
-    /// Records the starts that another controller has sent. Returns false, and records nothing, if that controller's
-    /// disk is outdated.
+    /// Stores the record of starts that the controller `peer` has sent. Returns false, and stores nothing, if it lacks a start that `peer` has reported before. The disk of `peer` was then set back to an earlier time.
     package func accept(_ starts: Starts, from peer: UInt64) -> Bool {
         self.change { state in
             guard state.stored.peers["\(peer)"].map(starts.follow) ?? true else { return false }
@@ -91,15 +86,14 @@ package final class StartHistory: Sendable {
         }
     }
 
-    /// Records that a controller, which can be this one, has stored the committed entry `index`. The index is written
-    /// to the file together with the next change of the history.
+    /// Records that the controller `peer` has stored the committed log entry `index`. `peer` can be this controller itself. The index is written to the file together with the next change of the history.
     package func record(_ index: UInt64, acknowledgedBy peer: UInt64) {
         self.state.withLock { state in
             state.stored.acknowledged[peer] = max(index, state.stored.acknowledged[peer] ?? 0)
         }
     }
 
-    /// The last committed entry that a controller, which can be this one, is known to have stored, or 0.
+    /// The index of the last committed log entry that the controller `peer` is known to have stored, or 0. `peer` can be this controller itself.
     package func acknowledged(by peer: UInt64) -> UInt64 { self.state.withLock { $0.stored.acknowledged[peer] ?? 0 } }
 
     /// The last committed entry that this controller has acknowledged, according to the other controllers. This
@@ -108,7 +102,7 @@ package final class StartHistory: Sendable {
 
     package func require(_ index: UInt64) { self.state.withLock { $0.requiredIndex = max($0.requiredIndex, index) } }
 
-    /// Sends an element to the stream of `changes()`, so that its reader saves the acknowledged entries.
+    /// Wakes the reader of `changes()`, which then saves the history. Use this to save the indexes passed to `record`, which does not wake the reader.
     package func requestSave() { self.change { _ in } }
 
     /// Records that this controller must never run again.
@@ -153,7 +147,7 @@ package final class StartHistory: Sendable {
 
 /// The reasons why a controller must never run again.
 ///
-/// Other controllers send them as text when they reject a connection. So their first sentences must never change.
+/// Other controllers send these reasons as text when they reject a connection, and the receiver recognizes a reason by its first sentence. So never change the first sentences.
 package enum Refusal {
     package static func removed(_ id: UInt64) -> String {
         "controller \(id) must not run: it is not a member of the cluster any more. Disable its unit, and delete its data"
@@ -167,7 +161,7 @@ package enum Refusal {
             + "A damaged or missing starts.json has the same effect"
     }
 
-    /// Returns the refusal of the controller `id` in an error message, if there is one.
+    /// Searches another controller's error message for a reason why the controller `id` must never run again. Returns nil if there is none.
     package static func find(in message: String, of id: UInt64) -> String? {
         [Self.removed(id), Self.outdated(id)].first { message.contains($0.prefix { $0 != "." }) }
     }

@@ -6,9 +6,7 @@ public import DependencyEngine
 extension Input where Self == Resource<Leadership> {
     /// Available only while this controller is the leader. So a manifold that needs it runs only on the leader.
     ///
-    /// With `.leadership.deferred`, the manifold runs on all controllers, and its worker can watch the leadership. When
-    /// the leadership is lost, the worker is asked to stop. Until it has stopped, another controller can already be the
-    /// leader. If this is not acceptable, hold a lease and use its fencing token.
+    /// With `.leadership.deferred`, the manifold runs on all controllers, and its worker can watch the leadership. Without `.deferred`, the worker is asked to stop when this controller loses the leadership. Another controller can become the leader before the worker has stopped. If this is not acceptable, hold a lease and use its fencing token.
     public static var leadership: Self { .init("leadership") }
 }
 
@@ -30,7 +28,7 @@ extension Input where Self == Resource<any MetricsFactory> {
     public static var metrics: Self { .init("plugin-metrics") }
 }
 
-/// States that this controller is the leader of the cluster.
+/// The value of the resource `.leadership`, which is available only while this controller is the leader of the cluster.
 public struct Leadership: Sendable, Hashable {
     /// The Raft term in which this controller is the leader. A later leader always has a larger term.
     public var term: UInt64

@@ -13,7 +13,7 @@ package struct PluginLoader: Sendable {
     /// The program that loads the plugins.
     package let host: PluginHost
     private let logger: Logger
-    /// The checksum and the private copy of each file that was loaded.
+    /// For each loaded plugin, by file name: its checksum, and the path of the in-memory copy that was loaded.
     private let copies = Locked<[String: (checksum: UInt64, path: String)]>([:])
 
     /// - Parameter host: the program for which the plugins must have been built.
@@ -22,11 +22,10 @@ package struct PluginLoader: Sendable {
         self.logger = logger
     }
 
-    /// The checksum of the version whose code is in the process. Nil if no file with this name was loaded.
+    /// The checksum of the plugin file `name` at the time when it was loaded. Nil if no file with this name was loaded.
     package func loadedChecksum(of name: String) -> UInt64? { self.copies.withLock { $0[name]?.checksum } }
 
-    /// Loads a private copy of a plugin, and returns its main type. If the file itself were loaded, overwriting it
-    /// would crash the process.
+    /// Loads a plugin from an in-memory copy of its file, and returns its main type. A copy is needed because overwriting a loaded file would crash the process.
     ///
     /// If a file with this name is already loaded, only checks the new version, and returns the type from the version
     /// that is already loaded.
@@ -49,7 +48,7 @@ package struct PluginLoader: Sendable {
         let descriptor =
             dlsym(nil, "memfd_create").map { unsafeBitCast($0, to: Function.self)(name, closeOnExec) } ?? -1
         var isLoaded = false
-        // The descriptor of a loaded object stays open, because the system identifies loaded objects by their paths.
+        // Keep the descriptor open after a successful load. The system identifies loaded objects by path, and this path contains the descriptor's number, so the number must not be reused.
         defer { if !isLoaded { close(descriptor) } }
         guard descriptor >= 0, write(descriptor, bytes, bytes.count) == bytes.count else {
             throw .notLoaded("cannot copy it: \(String(cString: strerror(errno)))")

@@ -32,7 +32,7 @@ extension ControllerAgent {
     /// Installs the manifolds of all workers, and loads the plugins. The workers start when the engine runs.
     ///
     /// - Parameters:
-    ///   - recordsFaults: whether to use a `FaultHistory`, which handles the crashes of the whole process.
+    ///   - recordsFaults: whether to record crashes of the whole process in a `FaultHistory` in the data directory.
     ///   - droppedLogLines: returns how many lines the log has dropped, for a metric.
     package init(
         settings: LoadedSettings<ControllerConfiguration>,
@@ -48,7 +48,7 @@ extension ControllerAgent {
         let configuration = settings.value
         let metrics = MetricRegistry(prefix: "holdfast_", helps: AgentProcess.engineMetrics)
         let engine = Engine(logger: logger, metrics: metrics.factory)
-        // The workers are declared before the plugins are loaded, but run only afterwards.
+        // The workers need the final `EngineControl`, which exists only after the plugins are loaded. So declare them with a placeholder, and replace it below, before any worker runs.
         let (control, setControl) = Watched.make(EngineControl(engine))
         let lastIdentity = LastIdentity()
         try await self.init(

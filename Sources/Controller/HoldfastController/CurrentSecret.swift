@@ -4,8 +4,7 @@ package import HoldfastClusterIdentity
 import HoldfastLeases
 
 extension ControllerConfiguration {
-    /// Reads the cluster's secret from the data directory. The secret leaves out the tokens that have been revoked so
-    /// far, so a cluster that is founded with it does not accept them.
+    /// Builds the cluster's secret from the data directory. The secret leaves out the administrator login tokens that have been revoked so far, so a cluster that is created from it does not accept them.
     package func currentSecret() throws -> ClusterSecret {
         guard !FirstData(directory: self.dataDirectory).isMissing else {
             throw IdentityError(.missing, "\(self.dataDirectory) has no data: run this on a member of the cluster")
@@ -25,7 +24,7 @@ extension ControllerConfiguration {
         return secret
     }
 
-    /// Returns a warning for each setting that does not fit the data of this controller.
+    /// Returns a warning for each setting about cluster membership that conflicts with the data that this controller has stored.
     func membershipWarnings() -> [String] {
         var warnings: [String] = []
         if self.restoreFrom != nil {
@@ -57,13 +56,13 @@ extension ControllerConfiguration {
         return warnings
     }
 
-    /// Whether the file `cluster-secret` can found or restore a cluster with these settings. Blocks the calling thread.
+    /// Whether the file in the setting `cluster-secret` allows this controller to create a cluster, or to restore one from a backup. Blocks the calling thread.
     var secretCanFound: Bool {
         guard let file = self.clusterSecret, let secret = try? ClusterSecret(path: file.path) else { return false }
         return secret.objection(toFounding: self.controllers, fromBackup: self.restoreFrom != nil) == nil
     }
 
-    /// Returns the problem and its remedy if the file is not a secret with this controller's authority.
+    /// Checks that the file at `path` is a cluster secret with the same certificate authority as this controller. If not, returns the problem and its remedy.
     private func problem(withSecretAt path: String) -> String? {
         // If the data directory is damaged, there is nothing to compare. The workers report that damage when they
         // start.

@@ -15,7 +15,7 @@ import ProcessWorkers
 
 /// The leases of the cluster, for plugins. All operations use this controller's lease manager.
 ///
-/// `HoldingOperations` extends a held lease in the same way as for clients.
+/// This type conforms to `HoldingOperations`, so that the code of the client library can extend its held leases.
 struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations, OperationSender {
     private static let namespace = "lease"
     private static let longestList = 10_000
@@ -90,7 +90,7 @@ struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations, OperationSen
     }
 
     func watch(prefix: String, _ body: ([ControllerServices.LeaseStatus]) async throws -> Void) async throws {
-        // No controller stores the changes since this position. So the first answer has a gap and arrives immediately.
+        // Start at a position that is older than all stored changes. The first query then returns immediately and reports a gap, so `body` is called with the current list.
         var position = WatchCursor(index: 0, offset: 0)
         while true {
             let query = HoldfastResources.WatchQuery(
@@ -171,7 +171,7 @@ struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations, OperationSen
         }
     }
 
-    /// Does nothing, because the claims of plugins are short.
+    /// Does nothing. A client uses this call to prevent an abandoned claim from being applied later, but the claims of plugins are short-lived.
     func resolve(_ claim: ClaimRequest, timeout: Duration) {}
 
     /// Does nothing, because plugins use only their own controller.

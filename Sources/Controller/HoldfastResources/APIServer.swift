@@ -21,6 +21,5 @@ package protocol APIServer: Sendable {
     func acceptPeers(_ acceptor: PeerAcceptor?)
 }
 
-/// Accounts with this prefix can never log in. These accounts record the addresses of removed controllers, or are
-/// unused join tokens of release 0.8.
+/// The name prefix of accounts that can never log in. Such accounts only record the addresses of removed controllers, or are unused join tokens left over from release 0.8.
 package let reservedAccountPrefix = "user-join-"

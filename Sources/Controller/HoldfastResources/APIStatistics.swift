@@ -60,15 +60,15 @@ package struct APIStatistics: Sendable, Hashable {
     package var connections: [Connections] = []
     /// The number of calls in progress at present.
     package var callsInFlight = 0
-    /// The number of calls that began when the server had been behind with their connection for more than a second.
+    /// The number of calls that the server read late, when their connection had had a backlog for more than a second.
     package var delayedCalls: UInt64 = 0
     /// The number of audit events, by name.
     package var auditEvents: [String: UInt64] = [:]
     /// The links to the other controllers at present.
     package var links: [LinkStatus] = []
-    /// See `ClusterReports.brokenLinks`.
+    /// The links that are disconnected at present, although the controller at the other end is known to be running.
     package var brokenLinks: [LinkStatus] = []
-    /// The state of the leases with their own metrics at present.
+    /// The current state of each lease in the setting `monitored-leases`.
     package var monitoredLeases: [MonitoredLease.Status] = []
 
     package init() {}

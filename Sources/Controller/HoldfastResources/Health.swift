@@ -3,7 +3,7 @@ package import HoldfastAPIMessages
 
 /// What the worker `health-monitor` has last measured. Values that it could not measure are `nil`.
 package struct Health: Sendable {
-    /// Operators are warned if less space is left, in bytes.
+    /// Operators are warned if the data directory has fewer free bytes than this.
     package static let lowDiskBytes: UInt64 = 512 << 20
     /// Operators are warned this long before a certificate expires.
     package static let certificateDueSeconds = 30 * 86_400.0
@@ -23,8 +23,7 @@ package struct Health: Sendable {
 
 /// The state of all controllers, their alarms and their history. Thread-safe.
 package protocol ClusterReports: Sendable {
-    /// Waits for a newer state than the one with this cursor, which takes at most about a second, and returns it as
-    /// JSON. Returns `nil` if the worker is not running.
+    /// Waits until the cluster's state is newer than `cursor`, and returns that state as JSON. This takes at most about a second. Returns `nil` if the worker that collects the reports is not running.
     ///
     /// - Parameter showsErrors: whether alarms contain error messages.
     /// - Parameter showsModel: whether to include the monitored leases of the model with this name.
@@ -33,9 +32,9 @@ package protocol ClusterReports: Sendable {
     /// The current alarms. The parameters are the same as for `next`.
     func alarms(showsErrors: Bool, showsModel: (String) -> Bool) -> [AlarmSummary]
 
-    /// The followers that have reported no reason why they could not lead.
+    /// The ids of the followers that could become the leader, because they have reported no problem that would prevent it.
     var possibleLeaders: [UInt64] { get }
-    /// The leader's id if it has reported an outage of its forwarder.
+    /// The leader's id if it has reported that its worker `raft-forwarder` is down, and otherwise `nil`.
     var leaderWithoutForwarder: UInt64? { get }
     /// What each controller has last reported.
     var reports: [MemberReport] { get }
@@ -43,6 +42,6 @@ package protocol ClusterReports: Sendable {
     var linkStatuses: [LinkStatus] { get }
     /// The links that are disconnected although the member at the other end is known to be running.
     var brokenLinks: [LinkStatus] { get }
-    /// `nil` if this controller has links to all members that are known to run. Otherwise a text for operators.
+    /// Describes the missing links to other controllers for operators. `nil` if this controller is connected to all members that are known to be running.
     var linkProblem: String? { get }
 }

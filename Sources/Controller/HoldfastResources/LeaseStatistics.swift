@@ -20,7 +20,7 @@ package struct LeaseStatistics: Sendable, Hashable {
     package var calls: UInt64 = 0
     /// The number of calls in progress at present.
     package var openCalls = 0
-    /// The number of due renewals that wait on this controller at present.
+    /// The number of lease extensions that are waiting on this controller at present.
     package var waitingExtensions = 0
     /// The number of operations for each kind and outcome. Use the subscript to read one of these numbers.
     package private(set) var operations = [UInt64](

@@ -3,7 +3,7 @@ package struct MonitoredLease: Sendable, Hashable, Codable {
     /// The state of the lease in this controller's replica.
     package struct Status: Sendable, Hashable {
         package var setting: MonitoredLease
-        /// The age of the current tenure. `nil` if the lease is free.
+        /// How long the current holder has had the lease. `nil` if the lease is free.
         package var tenureSeconds: Double?
         package var candidates = 0
 

@@ -28,7 +28,7 @@ package struct RaftStatistics: Sendable, Hashable {
     /// `worstSnapshotPauseSeconds` is the maximum for all snapshots.
     package var snapshotPauseSeconds: Double = 0
     package var worstSnapshotPauseSeconds: Double = 0
-    /// How far the global time on this controller is behind, in seconds.
+    /// How far this controller's global time (the replicated clock by which leases expire) is behind, in seconds.
     ///
     /// On the leader, this is how far the last applied log entry is behind the global time that a new entry would get
     /// now. A follower cannot compute that time, so it reports how long ago global time last advanced.
@@ -56,7 +56,7 @@ package struct RaftStatistics: Sendable, Hashable {
     package var pins = 0
     package var candidates = 0
     package var storedResults = 0
-    /// `LeaseState.bytes` and its limit.
+    /// The size of the lease state (`LeaseState.bytes`) and, below, the maximum for that size.
     package var stateBytes = 0
     package var stateLimitBytes = 0
     /// The time since each other controller last sent a Raft message to this one, in seconds. The keys are controller

@@ -16,7 +16,7 @@ extension LeaseRequest {
 
     /// The request as bytes: first a header, and then the operations in the format of a log entry.
     ///
-    /// The header has one record for each series of items with the same kind, remaining time and account.
+    /// Consecutive items with the same kind, remaining time and account share one record in the header.
     package var encoded: [UInt8] {
         func record(_ item: Item) -> (kind: Kind, remaining: UInt32, account: AccountID) {
             (item.operation == nil ? .read : .operation, item.remainingMilliseconds, item.account)

@@ -10,12 +10,11 @@ struct SQLiteError: Error, CustomStringConvertible {
 
 /// An open SQLite database. Use it from one thread at a time.
 ///
-/// This calls SQLite's C interface directly. Swift's libraries for SQLite need all of Foundation, with which a
-/// controller uses a quarter more memory after its start.
+/// This class calls SQLite's C interface directly. The Swift libraries for SQLite import all of Foundation, which would increase the memory of a newly started controller by a quarter.
 final class SQLiteConnection {
     /// The value for a `?` in a statement.
     enum Argument {
-        /// SQLite has only signed numbers, so it stores the signed number with the same bits.
+        /// SQLite has only signed integers, so this is stored as the `Int64` with the same bit pattern.
         case number(UInt64?)
         case text(String)
         case bytes([UInt8])

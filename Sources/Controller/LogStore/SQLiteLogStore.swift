@@ -12,26 +12,21 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
     // The lock guards the connection, which is the only property that is not `Sendable`.
     private let connection: Locked<SQLiteConnection>
     private let isInUse = Atomic(false)
-    /// `nil` while a new log is being created.
+    /// The file that counts the log's transactions, to detect lost data. `nil` while a new log is being created.
     private let commits: CommitCountFile?
 
     private init(path: String, clusterID: String, serverID: ServerID, isNew: Bool) throws {
         let connection = try SQLiteConnection(path: path)
         // Do not allow other processes to read or write the log. SQLite then also needs no file for shared memory.
         try connection.execute("PRAGMA locking_mode = EXCLUSIVE")
-        // Each commit writes at least two pages, one for the entry and one for the count of commits. So larger pages
-        // would wear out the disk. With smaller ones, large entries would need more system calls.
+        // Use pages of 1 KiB. Each commit writes at least two pages, one for the entry and one for the count of commits, so larger pages would wear out the disk. With smaller pages, large entries would need more system calls.
         if isNew { try connection.execute("PRAGMA page_size = 1024; PRAGMA journal_mode = WAL") }
         try connection.execute("PRAGMA synchronous = FULL")
-        // By default, Debian's SQLite overwrites deleted entries and snapshots with zeros, so each is written twice.
+        // By default, Debian's SQLite overwrites deleted entries and snapshots with zeros, which doubles the writes. Avoid that.
         try connection.execute("PRAGMA secure_delete = FAST")
-        // SQLite first writes changes to a separate file, the WAL. Later it copies them to the database, which is
-        // called a checkpoint. After that, SQLite overwrites the WAL, which takes half as long as appending to it. Make
-        // a checkpoint after 3 to 4 MB of changes, so that this happens soon after a start. Keep up to 64 MB of the WAL
-        // for reuse.
+        // SQLite first writes changes to a separate file, the write-ahead log (WAL). Later it copies them to the database, which is called a checkpoint. After a checkpoint, SQLite overwrites the WAL, which takes half as long as appending to it. To reach this faster mode soon after opening the log, make a checkpoint after 3 to 4 MB of changes. Keep up to 64 MB of the WAL for reuse.
         //
-        // Writes wait during a checkpoint. The limit depends on the id of the controller, so that the controllers make
-        // their checkpoints at different times, and a majority can usually still write.
+        // Writes wait during a checkpoint. So `checkpointBytes` depends on the id of the controller. The controllers then make their checkpoints at different times, and a majority can usually still write.
         let checkpointBytes: UInt64 = (4 << 20) - serverID.rawValue % 7 * (208 << 10)
         let pageSize = try connection.fetchNumber("PRAGMA page_size") ?? 4_096
         try connection.execute(
@@ -43,7 +38,7 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
         self.connection = Locked(connection)
     }
 
-    /// Checks an existing log, and opens its count.
+    /// Checks an existing log, and opens the file that counts its transactions.
     private static func verify(_ log: LogDatabase, clusterID: String, serverID: ServerID) throws -> CommitCountFile {
         try log.verify(clusterID: clusterID, serverID: serverID)
         let commits = try CommitCountFile(of: log.path)
@@ -97,7 +92,7 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
     ) throws(LogStoreError) -> SQLiteLogStore {
         try LogFile.requireDirectory(of: path)
         try LogFile.requireReadableAndWritable(path)
-        // SQLite would delete the WAL of an empty file.
+        // Reject an empty file before SQLite opens it, because SQLite would delete its write-ahead log.
         guard !LogFile.isEmpty(path) else { throw .notALog(path) }
         do {
             return try SQLiteLogStore(path: path, clusterID: clusterID, serverID: serverID, isNew: false)
@@ -120,14 +115,13 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
             if let model { try database.require(model: model) }
             uses = try database.countUse(after: expected)
         }
-        // If saving fails, for example on a full disk, the previous origin stays valid. So throw only if there is no
-        // previous origin.
+        // If the new `LogOrigin` cannot be saved, for example on a full disk, the previous one stays valid. So throw only if there is no previous one.
         do { try LogOrigin.save(of: self.path, uses: uses) } catch { if expected == 0 { throw error } }
     }
 
     /// Closes the file. Later calls throw, except for `close`.
     package func close() throws(LogStoreError) {
-        // Count another use, so that a copy that was made while the controller was running is recognized as older.
+        // Increase the log's use counter on closing too. A copy that was made while the controller was running then has a lower count, and is recognized as outdated.
         if self.isInUse.exchange(false, ordering: .relaxed) { try? self.countUse() }
         self.commits?.flush()
         try self.perform { try $0.database.close() }
@@ -136,8 +130,7 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
     /// Reads the stored state. Throws if it is damaged, for example if a checksum is wrong or an entry is missing.
     package func load() throws(LogStoreError) -> DurableState { try self.load(keeping: .max) }
 
-    /// Does the same as `load()`, but leaves the older commands on the disk if the total size of the entries exceeds
-    /// `bytes`.
+    /// Does the same as `load()`, but keeps at most `bytes` of the entries' commands in memory. Older commands stay on the disk.
     package func load(keeping bytes: Int) throws(LogStoreError) -> DurableState {
         try self.perform { database throws in try database.load(keeping: bytes) }
     }
@@ -158,7 +151,7 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
         try self.inTransaction { database throws in for write in writes { try database.write(write) } }
     }
 
-    /// Commits and counts the changes that `body` makes. Tries once more if the disk is full.
+    /// Runs `body` in a transaction, commits it, and increases the count of transactions. Tries once more if the disk is full.
     private func inTransaction(isVote: Bool = false, _ body: (LogDatabase) throws -> Void) throws(LogStoreError) {
         try self.perform { database throws in
             var count: UInt64 = 0
@@ -169,7 +162,7 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
             do { try database.database.inTransaction(change) } catch let error as SQLiteError
                 where error.code == SQLITE_FULL
             {
-                // Each change needs new space at the end of the WAL, until a checkpoint lets SQLite reuse that file.
+                // Each change is appended to SQLite's write-ahead log, which needs disk space. After a checkpoint, SQLite overwrites that file instead, so the retry can succeed on a full disk.
                 try database.database.execute("PRAGMA wal_checkpoint(RESTART)")
                 try database.database.inTransaction(change)
             }

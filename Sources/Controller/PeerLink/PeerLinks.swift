@@ -120,9 +120,7 @@ package final class PeerLinks: Sendable {
     /// certificate. Call this on the channel's event loop.
     package func accept(_ channel: any Channel, from peer: UInt64) -> EventLoopFuture<Void> {
         let link = self.openLinks.withLock { links in
-            // This controller may not have received the log entry that adds the other controller, which can be the
-            // leader by now. The other controller's address is not needed yet, because that controller connects again
-            // if necessary.
+            // Accept a controller that is not in the list of members yet. This controller may have missed the log entry that added it, and it may even be the leader by now. Its address is not needed yet, because it reconnects by itself if necessary.
             if links?[peer] == nil, peer > self.local, !self.members.current.excludes(peer) {
                 links?[peer] = self.makeLink(ClusterController(id: peer, address: ""))
             }
@@ -135,8 +133,7 @@ package final class PeerLinks: Sendable {
     /// Passes the messages of `stream` to `receiver` from now on. If `receiver` is `nil`, the messages are dropped.
     package func receive(_ stream: PeerStream, _ receiver: Receiver?) { self.receivers.set(receiver, for: stream) }
 
-    /// From now on, calls `handler` when a controller refuses a connection just after its previous one was closed. Its
-    /// process has then probably ended. `handler` receives the controller's id, and must not block.
+    /// Sets the handler for a controller whose process has probably ended. This is assumed if its connection closes, and an immediate attempt to reconnect is refused. `handler` receives the controller's id, and must not block.
     package func onStoppedPeer(_ handler: @escaping @Sendable (UInt64) -> Void) {
         self.receivers.stoppedPeer.withLock { $0 = handler }
     }
@@ -175,7 +172,7 @@ package final class PeerLinks: Sendable {
     package func close() async {
         let links = self.openLinks.withLock { $0.take() } ?? [:]
         for closed in links.values.map({ $0.close() }) { try? await closed.get() }
-        // A receiver can refer to these links, which would keep both in memory for ever.
+        // Remove the receivers, because they can refer to this object, which would be a reference cycle.
         for stream in PeerStream.allCases { self.receivers.set(nil, for: stream) }
     }
 }

@@ -130,8 +130,7 @@ struct BurstTests {
 }
 
 extension LeaseHolding {
-    /// Lets time pass until the next attempt. If `amidResults` is true, other leases of the client get results all the
-    /// time.
+    /// Advances the time until the client sends its next request for this lease, and returns that request. If `amidResults` is true, simulates that the client keeps receiving results for its other leases meanwhile.
     fileprivate mutating func nextAttempt(amidResults: Bool = false) throws -> Attempt {
         while true {
             let now = try #require(self.deadline)

@@ -1,7 +1,7 @@
 import HoldfastHolding
 import Testing
 
-/// Runs a search in virtual time, in steps of 10 ms.
+/// Runs a client's search for a reachable controller in virtual time, in steps of 10 ms.
 private struct SearchRun {
     enum Controller {
         case answers(after: Int)
@@ -13,7 +13,7 @@ private struct SearchRun {
 
     var search: ControllerSearch
     var controller: (_ address: String, _ now: Int) -> Controller
-    /// When a look-up that begins at `now` ends, and whether it returns a new IP address.
+    /// Simulates a DNS look-up that begins at `now`. Returns when the look-up ends, and whether it finds a new IP address.
     var nameServer: (_ dial: ControllerSearch.Dial, _ now: Int) -> (end: Int, isNew: Bool) = { _, now in (now, false) }
     var isShared = false
     private(set) var now = 0
@@ -68,7 +68,7 @@ private struct SearchRun {
         }
     }
 
-    /// Waits for a connection like a caller. Returns its address, or nil if the search has given up.
+    /// Runs the search until it has a connection, and returns the controller's address. Returns nil if the search gives up.
     @discardableResult
     mutating func connect() -> String? {
         self.hasGivenUp = false

@@ -276,7 +276,7 @@ struct HoldingTests {
         let new = try await FakeController.start(token: "new") { request, _ in .success(leases.answer(request)) }
         try await self.with(leases) { client, old in
             let held = try await client.hold(Self.claim, terms: Self.quick, waiting: nil)
-            // The old controller does not accept the new token.
+            // The old controller does not accept the new login token.
             try await client.update(.test([old.address], token: "new"))
             await Self.nextExtension(of: held)
             await old.stop()

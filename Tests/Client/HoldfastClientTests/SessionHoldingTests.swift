@@ -16,7 +16,7 @@ final class SessionHoldingTests {
         self.handle(.claim(key, .init(isCandidacy: waiting != .zero, waiting: waiting, now: self.now)))
     }
 
-    /// Advances to the next deadline, gives all attempts the same answer, and returns their requests.
+    /// Advances the time to the next deadline. Answers all requests that are sent then in the same way, and returns these requests.
     @discardableResult
     private func answer(_ answer: Holding.Answer) -> [Holding.Request] {
         self.now = max(self.now, self.holding.deadline ?? .zero)

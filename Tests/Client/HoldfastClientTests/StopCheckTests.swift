@@ -3,7 +3,7 @@ import Testing
 @testable import HoldfastClient
 
 @Suite struct StopCheckTests {
-    /// Checks whether the leader of a healthy cluster can stop after a change.
+    /// Applies `change` to the statuses of a healthy cluster, and then checks whether its leader can be stopped safely.
     private func check(size: UInt64, _ change: (inout [ControllerStatus]) -> Void = { _ in }) -> String {
         var statuses = (1...size).map { id in
             var status = ControllerStatus(address: "\(id)")

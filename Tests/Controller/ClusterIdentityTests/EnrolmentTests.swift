@@ -77,7 +77,7 @@ import Testing
         let list = (1...3).map { ClusterController(id: $0, addresses: "host\($0):1") }
         let own = try #require(self.answer(.empty, at: 0, in: list))
         var leader = try #require(self.answer(.leader, at: 1, in: list))
-        // Release 0.8 announces no protocols.
+        // `nil` stands for a controller of release 0.8, which does not report its protocol versions.
         for protocols in [9...9, nil] as [ClosedRange<UInt16>?] {
             leader.protocols = protocols
             let step = Enrolment.step(of: own, hasBackup: false, answers: [leader.address: leader], problems: [:])

@@ -47,7 +47,7 @@ final class TemporaryLog: Sendable {
         [UInt8](try Data(contentsOf: URL(filePath: self.path + suffix)))
     }
 
-    /// Replaces the log `name` with a database that has no WAL, and the count of the original log.
+    /// Replaces the log `name` with the database `bytes`, an empty write-ahead log, and a copy of the original log's `.count` file.
     func writeCopy(_ bytes: [UInt8], as name: String) throws {
         try self.write(bytes, as: name)
         try self.write([], as: name + "-wal")

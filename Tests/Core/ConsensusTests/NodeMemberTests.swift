@@ -3,8 +3,7 @@ import HoldfastSimulator
 import Testing
 
 extension NodeTestCluster {
-    /// Requests a change from a node, and repeats the request once if the node is busy. Returns why the change has
-    /// failed, or `nil` after a success.
+    /// Asks a node to change the members of the cluster, and asks once more if the node is busy. Returns why the change has failed, or `nil` after a success.
     @discardableResult
     fileprivate func change(_ kind: MemberChange.Kind, on id: Int) -> MemberChangeFailure? {
         var failure: MemberChangeFailure?

@@ -17,7 +17,7 @@ struct RecordingMachine: ReplicatedStateMachine {
         return self.commands.count
     }
 
-    /// Clients wait for the command `[253]`.
+    /// Simulates a waiting client if the last applied command is `[253]`.
     func isAwaited(_ output: Int) -> Bool { self.commands.last == [253] }
 
     func encodedSnapshot() -> [UInt8] { [42] + self.commands.flatMap { [UInt8($0.count)] + $0 } }
@@ -108,7 +108,7 @@ final class NodeTestCluster {
         for index in self.controllers.indices { self.perform(self.controllers[index].node.start(now: 0), index) }
     }
 
-    /// Starts a node with the next id, or restarts one with another disk.
+    /// Starts the node `id` with the stored state `disk`. Adds a node if the id is new, and otherwise replaces the existing node.
     func start(_ id: Int, from disk: DurableState = .empty, options change: (inout NodeOptions) -> Void = { _ in })
         throws
     {

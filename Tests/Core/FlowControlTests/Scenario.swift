@@ -3,7 +3,7 @@ import HoldfastLeases
 import HoldfastUtilities
 import Testing
 
-/// Connects one controller's outbox to a leader's queue, and describes in words what each command causes.
+/// Simulates one controller that forwards operations to the leader's queue. Runs the commands below, and describes the effects of each command as text.
 ///
 /// | Command | Meaning |
 /// | --- | --- |
@@ -51,7 +51,7 @@ final class Scenario {
             ) { _, _ in }
             self.outbox.add(AssessedCall(call, by: self.replica.state, appliedIndex: self.replica.index), now: self.now)
         case ("wait", _):
-            // The leader's clock writes an entry each second.
+            // The leader writes a log entry each second to advance global time.
             let end = self.milliseconds + UInt64(try #require(number))
             while self.milliseconds < end {
                 self.milliseconds = min(self.milliseconds + 1_000, end)

@@ -31,7 +31,7 @@ import Testing
     @Test("global time stops without a leader, and the next leader continues from the last value")
     mutating func clock() {
         self.setLeader(1, term: 2, now: .seconds(10))
-        // A repeated status must not set the clock back.
+        // Reporting the same leader and term again must not set global time back.
         self.setLeader(1, term: 2, now: .seconds(12))
         #expect(self.proposer.clock?.globalTime(at: .seconds(15)).milliseconds == 5_000)
         self.setLeader(nil, term: 3, now: .seconds(15))

@@ -9,7 +9,7 @@ struct TestOperation: QueuedPayload, Hashable {
 }
 
 extension QueuedOperation {
-    /// Describes a due operation.
+    /// Creates the description of an operation for the queue, with defaults for tests.
     static func test(
         _ operationClass: OperationClass,
         account: Int = 0,

@@ -9,8 +9,7 @@ struct RandomBatches {
     private var sent: [LeaseOperation] = []
     /// Whether some operations are repeated.
     var duplicates = true
-    /// Whether some repeated operations have another `notAfter` or another command than the original ones, and some new
-    /// operations have a `notAfter` that is too far ahead.
+    /// Whether to create misbehaving operations: repeats with a different time limit (`notAfter`) or command than the original, and new operations whose time limit is too far ahead.
     var changesRepeats = true
     /// Whether some batches grant extensions for longer than requested, as during an overload.
     var lengthensDurations = false
@@ -68,7 +67,7 @@ struct RandomBatches {
             id: OperationID(high: self.random.chance(70) ? self.highID : self.random.next(), low: self.lastID),
             notAfter: at(notAfter),
             command: self.command(),
-            // The latest tokens are about as large as the number of the operation divided by 5.
+            // Choose a fencing token that may be current. The state issues about one token for every five operations.
             token: self.random.chance(10) ? FencingToken(self.lastID / 5 + 1) : nil
         )
         self.sent.append(operation)

@@ -10,7 +10,7 @@ struct ReferenceModel {
         var isRevoking = false
     }
 
-    /// Each model has its own operation ids.
+    /// The key of a stored result. It includes the lease model, because operation ids are unique only within a model.
     private struct StoredID: Hashable {
         var id: OperationID
         var model: String
@@ -145,7 +145,7 @@ struct ReferenceModel {
         case .unpin(_, let entity):
             if let entity { self.pins[key]?.remove(entity) } else { self.pins[key] = nil }
             return .pinned(!self.pins[key, default: []].isEmpty)
-        // This model leaves out candidates and sessions, because the simulator checks them.
+        // This reference implementation leaves out candidates and sessions, because the simulator checks them.
         case .candidate, .resolve, .changeAccount, .rotateToken, .changeModel: return .invalid("")
         }
     }

@@ -210,7 +210,7 @@ import Testing
         for (holder, priority) in [("b", 1), ("c", 2), ("d", 2)] as [(Holder, UInt8)] {
             #expect(scene.apply(self.candidate(holder, priority: priority)) == held("a", 1, 60_000))
         }
-        // Repeating the command does not change the order.
+        // A candidate that repeats its request keeps its position in the queue.
         scene.apply(self.candidate("c", priority: 2))
         var events: [LeaseEvent] = []
         for holder: Holder in ["a", "c", "d", "b"] {
@@ -239,7 +239,7 @@ import Testing
         #expect(scene.apply(self.candidate("b", for: 8_000)) == granted("b", 2, 8_000))
     }
 
-    /// Makes a holder a standby for the tenure with this token, for 60 s.
+    /// Queues `holder` for the lease for 60 s, as a standby for the current holder whose fencing token is `token`.
     @discardableResult
     private func standBy(_ scene: inout Scene, _ holder: Holder, token: UInt64, priority: UInt8 = 0) -> OperationResult
     {

@@ -83,8 +83,7 @@ import Testing
     }
 }
 
-/// Tests that names which are removed need no memory. A new name uses the index of a removed one, so messages from
-/// workers of the old manifold must not reach the new one.
+/// Tests that the engine keeps no memory for removed manifolds. A new manifold reuses the index of a removed one, so messages from workers of the old manifold must not reach the new one.
 @Suite(.timeLimit(.minutes(1))) struct RemovedNameTests {
     @Test("the memory for names and groups does not grow when a thousand new names are installed and removed")
     func reused() throws {

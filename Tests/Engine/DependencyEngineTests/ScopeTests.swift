@@ -142,7 +142,7 @@ import Testing
                 try await engine.park("north")
                 #expect(try await engine.why("north/b").reason.hasSuffix("waits for a request to end"))
                 #expect(try await engine.why("north/a").reason == "parked on request; waits for north/b to end")
-                // The running request can still get the values that it keeps alive, but a new request cannot get them.
+                // The tenant is stopping. Code inside `withValue` can still get the values that this call keeps alive, but a call from another task fails.
                 #expect(try await engine.withValue(of: .a.under("north")) { $0 } == "north")
                 let next = Task.detached { try await engine.withValue(of: .b.under("north")) { $0 } }
                 await #expect(throws: EngineError.self) { try await next.value }

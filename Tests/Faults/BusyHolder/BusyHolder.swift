@@ -15,8 +15,7 @@ import ProcessWorkers
         let duration = Duration.seconds(Scenario.seconds)
         let client = try LeaseClient(.loadFromEnvironment())
         let election = { @Sendable (lease: Lease) in Election(lease, client: client, as: Contender(for: duration)) }
-        // Start the shared event loops now, so that their descriptors do not look like a leak later. A worker for a
-        // program needs them.
+        // Start the shared event loops now. A worker that runs a program would otherwise start them later, and their file descriptors would look like a leak.
         let sharedLoops = MultiThreadedEventLoopGroup.singleton
         if !Scenario.load.isEmpty, CommandLine.arguments[1] != "process" {
             for loop in sharedLoops.makeIterator() { loop.execute { sleep(3_600) } }
@@ -42,7 +41,7 @@ import ProcessWorkers
         }
     }
 
-    /// Calls `hold` for each lease in its own task, and again after each tenure.
+    /// Calls `hold` for each lease in a separate task, and calls it again whenever it has returned.
     private static func forEachLease(_ hold: @escaping @Sendable (Lease) async throws -> Void) async throws {
         try await withThrowingDiscardingTaskGroup { group in
             for name in Scenario.leases {

@@ -5,7 +5,7 @@ import Glibc
 enum Scenario {
     static let seconds = Int(Self.variable("LEASE_SECONDS")) ?? 15
     static let leases = (0..<(Int(Self.variable("LEASE_COUNT")) ?? 1)).map { "\(Self.variable("LEASE_PREFIX"))\($0)" }
-    /// With `computing` or `blocking`, the work occupies all of Swift's threads.
+    /// The environment variable `LOAD`. If it is `computing` or `blocking`, the work occupies all of Swift's threads.
     static let load = Self.variable("LOAD")
 
     private static func variable(_ name: String) -> String { getenv(name).map { String(cString: $0) } ?? "" }
@@ -22,11 +22,11 @@ func untilStarted() async throws {
     while isStopped { try await Task.sleep(for: pause) }
 }
 
-/// Records steps until the current task is cancelled, or the file `stop` exists.
+/// Simulates work under a lease, by repeatedly appending a line to the file `steps`. Ends when the current task is cancelled, or when the file `stop` exists.
 func work(_ lease: String, token: UInt64) async {
     await withDiscardingTaskGroup { group in
         for _ in 0..<(Scenario.load.isEmpty ? 1 : sysconf(Int32(_SC_NPROCESSORS_ONLN))) {
-            // A preference of nil would keep the executor of an engine's worker.
+            // Name the global executor explicitly. With a preference of nil, the task would inherit the executor of the engine's worker.
             group.addTask(executorPreference: globalConcurrentExecutor) {
                 while case let start = seconds(), !Task.isCancelled, !isStopped {
                     let line = "\(lease) \(token) \(start)\n"

@@ -8,7 +8,7 @@ import Testing
 
 @testable import HoldfastAPIServerManifold
 
-/// Tests the refusals that read the local replica, on a controller whose replica is out of date.
+/// A controller rejects some claims based on its own copy (replica) of the lease state. Tests these checks when that copy is out of date.
 @Suite(.timeLimit(.minutes(5))) struct OutdatedReplicaTests {
     /// A claim that the outdated replica would refuse, and that the current one permits.
     enum Refusal: CaseIterable {

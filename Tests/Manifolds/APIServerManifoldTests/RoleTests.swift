@@ -66,7 +66,7 @@ import Testing
         #expect(self.agent.services.accounts.current.accounts(token: token).isEmpty)
     }
 
-    /// The method, the item, and the lowest role that may call it as `user-alice`.
+    /// For each operation: the API method, the JSON fields of its request, and the lowest role with which the account `user-alice` may call it.
     private static let operations: [(String, String, String)] =
         ["Claim", "Extend"].flatMap { method in
             [

@@ -105,7 +105,7 @@ import Testing
             }
             try await controller.raft.applied(index, deadline: .sinceBoot() + .seconds(60))
         }
-        // This throws if the controller must not run.
+        // `save` throws if a controller was marked as having an outdated disk, which must not happen here.
         for controller in cluster.controllers { try controller.identity.starts?.save() }
         try await cluster.close()
     }

@@ -66,7 +66,7 @@ import Testing
         bench.store.release()
         for await status in bench.access.statusChanges() where status.isServing { break }
         let (outcomes, outcome) = AsyncStream.makeStream(of: OperationOutcome.self)
-        // No write can end while this closure occupies the event loop.
+        // The shell handles completed writes on the event loop, so it cannot handle any while this closure runs.
         try await bench.onLoop { shell in
             for _ in 1...2 {
                 shell.parts.operations.submit([

@@ -204,7 +204,7 @@ import Testing
                     "exec \(Self.tools)/juju-\($0)/bin/python \(Project.root.path)/Tests/Programs/JujuClient/client.py \($0)"
                 )
             }
-            // At each step, the clients create a file, and wait until the test removes it.
+            // At each step, the client programs create a file, and wait until the test removes it.
             func step(_ name: String, _ change: () async throws -> Void) async throws {
                 try await eventually("the clients reach the step \(name)") {
                     let areRunning = clients.allSatisfy(\.isRunning)

@@ -6,7 +6,7 @@ import HoldfastTestSupport
 import Testing
 
 @Suite(.serialized, .timeLimit(.minutes(5))) struct LeaseRunTests {
-    /// The lease is so long that it never expires during a test.
+    /// The start of a `lease run` command. Its lease lasts an hour, so it never expires during a test.
     private let run = "holdfast lease run db --holder a --for 1h --status-file status"
     /// Starts a daemon that ignores SIGTERM, and a second process.
     private let daemon = #"sh -c '(trap "" TERM; setsid -f work daemon); echo $PPID >guard; work main'"#
@@ -84,7 +84,7 @@ import Testing
             try await eventually { try self.status(shell)["state"] == "lost" }
             #expect(!processes.contains(where: self.exists))
             if fault == "outage" {
-                // The lease cannot expire during the outage, so the run waits until it can release the lease.
+                // `lease run` has stopped its command. But the cluster expires no leases during an outage, so `lease run` keeps waiting until it can release the lease.
                 try await shell.waitForOutput("to release the lease db")
                 try shell.cluster.start(1)
             }
@@ -112,7 +112,7 @@ import Testing
     )
     func otherUser() async throws {
         try await Shell.with { shell throws in
-            // Without the capability CAP_KILL, root cannot send signals to the processes of other users either.
+            // Drop the capability CAP_KILL and run the command as another user. Then even root cannot kill the command.
             let command = "sh -c 'echo $$ >other; exec setpriv --reuid 65534 sleep 300'"
             let run = try shell.start(
                 "exec setpriv --bounding-set -kill --inh-caps -kill \(self.run) second --for 8s -- \(command)"
@@ -229,7 +229,7 @@ import Testing
             let reader = try await shell.process("asks")
             type("\u{1A}")
             try await shell.waitForOutput("Stopped")
-            // Until the reader has stopped too, it can take input that is meant for the shell.
+            // Wait until the program `ask` has stopped too. Before that, it could read input that is meant for the shell.
             try await eventually { try await shell.run("grep -q stopped /proc/\(reader)/status") == 0 }
             type("fg\none\ntwo\n")
             try await shell.waitForOutput("one-two")

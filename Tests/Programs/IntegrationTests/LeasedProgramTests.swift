@@ -81,7 +81,7 @@ import Testing
             let (client, directory, leadership) = (
                 shell.client, shell.cluster.directory, Resource<HeldLease>("leadership")
             )
-            // The program needs more than half of the grace period, after which the engine cancels Swift workers.
+            // The program takes more than half of the grace period to stop. A Swift worker would be cancelled by then, but a program must get the full period.
             let script = "trap 'sleep 2.7; touch stopped; exit' TERM; ./work $HOLDFAST_TOKEN & wait"
             let engine = try await Engine {
                 Manifold.leadership(leadership) {
@@ -135,7 +135,7 @@ import Testing
         try await Shell.with { shell in
             try shell.addProgram("app", "exec ./work started")
             let healthy = try await shell.client.hold("db")
-            // This record of a failure leaves the run without its priority for at most ten seconds.
+            // Record an earlier failure of this holder, as a lease in the namespace `failures`. `lease run` ignores `--priority` until that record expires, after ten seconds.
             try await shell.expect(
                 "holdfast lease claim preferred:lease:db --namespace failures --holder preferred --value 1 --for 10s"
             )

@@ -45,7 +45,7 @@ extension TestCluster {
         try self.start(id)
     }
 
-    /// Lets a controller join, by default at a new address. The cluster must give it this id.
+    /// Adds a new controller to the cluster, by default at a new address. Expects that the cluster assigns it `id`.
     fileprivate func add(_ id: UInt64, inPlaceOf old: UInt64? = nil) async throws {
         var entry =
             try self.controllers.first { $0.id == old }
@@ -118,7 +118,7 @@ extension TestCluster {
         }
         defer { claims.cancel() }
         try await body()
-        // The client must still find the cluster, although it never reads its file again.
+        // The client must still find the cluster after `body` has changed it, although the client never reads its configuration file again.
         let last = try await client.hold(Lease("last"), waiting: .seconds(120))
         claims.cancel()
         print("longest time without a grant: \(await claims.value)")
@@ -320,7 +320,7 @@ extension TestCluster {
         _ = try await cluster.claim("db", holder: "a")
         try await cluster.succeed("account", "add", "alice", "--role", "user")
         #expect(try await cluster.holdfast("account", "add", "join-1", "--role", "user").errors.contains("reserved"))
-        // These leases make the backup larger than one part.
+        // Claim enough leases that the backup must be transferred in several parts.
         let client = try LeaseClient(.load(path: cluster.clientFile))
         for call in 1...3 {
             let names = (1...400).map { Lease("\(call)-\($0)" + String(repeating: "x", count: 500)) }
@@ -420,7 +420,7 @@ extension TestCluster {
             """
         let path = program("holdfast").deletingLastPathComponent().path
         let variables = ["PATH=\(path):/usr/bin:/bin", "HOLDFAST_CONFIG=/mnt/client.json"]
-        // The mounts and the child processes end with this command.
+        // Run the script in its own namespaces, so that its mounts and child processes disappear when it ends.
         try await runSuccessfully(
             ["unshare", "--mount-proc", "--pid", "--fork", "timeout", "120", "env"] + variables + ["sh", "-c", script]
         )

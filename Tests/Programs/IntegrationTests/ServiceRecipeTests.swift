@@ -1,7 +1,6 @@
 import Testing
 
-/// Runs services under `lease run` on the hosts `a`, `b` and `c`, which are network namespaces. They serve on `eth0`,
-/// and reach the controller through `eth1`.
+/// Runs services under `lease run` on the hosts `a`, `b` and `c`, which are network namespaces. The services listen on `eth0`, and the hosts reach the controller through `eth1`.
 @Suite(.serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct ServiceRecipeTests {
     /// Installs `unit` for all hosts, and runs the script.
     private func run(unit: String, _ script: String) async throws {
@@ -92,7 +91,7 @@ import Testing
         ]
     )
     func floatingAddress(address: String, faults: String) async throws {
-        // The guard must work without the unit's own clean-up.
+        // Disable the unit's `ExecStopPost` clean-up, to check that the address is removed even without it.
         let unit = try Project.codeBlock("A floating address", in: "leases/recipes").replacing(
             "ExecStopPost",
             with: "#"

@@ -198,7 +198,7 @@ import Testing
                 "--save",
                 file
             )
-            // The neighbour is an administrator, so that it can use the same names of holders.
+            // The client of the other model logs in as the administrator, so that it may use the same holder names as the first client.
             var other = try ClientConfiguration.load(path: cluster.clientFile)
             other.model = "blue"
             let (red, blue) = try (LeaseClient(.load(path: file)), LeaseClient(other))
@@ -251,7 +251,7 @@ import Testing
         }
         var params: JSONValue = method == "History" ? .object(item) : ["leases": [.object(item)]]
         if method == "List" { params = ["search": pick("", "b", "app/1")] }
-        // The first change is certain to exist, whereas the latest one may not have reached the watches yet.
+        // Watch for only the first change after `cursor`. That change certainly exists, whereas the latest change may not be visible to watches yet.
         if method == "Watch" { params = ["after": .string(cursor), "limit": 1] }
         do {
             return try await call(method, params).description.replacing(

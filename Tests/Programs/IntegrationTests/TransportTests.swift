@@ -43,7 +43,7 @@ import Testing
                 let response = try await client.call(facade: "Lease", version: 1, method: method, params: params)
                 return try #require(response["results"]?.array)
             }
-            // The first lease stays free.
+            // Claim all leases except the first, so that extending the first one fails.
             let claimed = try await call("Claim", Array(items[1...]))
             let extended = try await call("Extend", items)
             #expect(extended.first?["reason"] == "not-held")

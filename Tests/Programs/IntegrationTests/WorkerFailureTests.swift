@@ -19,7 +19,7 @@ import Testing
             let clients = try await Self.connections(100, to: target, of: cluster)
             let failing = try await cluster.connect(target)
             let before = try await failing.startCount(of: worker)
-            // A new leader starts some workers only after a moment.
+            // Retry, because the worker may not be running yet: a new leader starts some workers only after a moment.
             try await eventually { (try? await failing.engine("Fail", worker)) != nil }
             try await eventually("\(worker) runs again and a claim is granted") {
                 guard try await failing.startCount(of: worker) > before else { return false }

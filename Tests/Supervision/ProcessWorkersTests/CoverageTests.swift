@@ -7,7 +7,7 @@ import HoldfastUtilities
 import ProcessWorkers
 import Testing
 
-/// A permit that the test controls.
+/// A permit (the right to run a program, such as a lease) that the test controls.
 private final class FakePermit: Permit {
     struct State {
         var deadlines = ProgramDeadlines(stop: .sinceBoot() + .seconds(3_600), kill: .sinceBoot() + .seconds(3_600))
@@ -58,7 +58,7 @@ private final class FakePermit: Permit {
         throw CancellationError()
     }
 
-    /// Returns a program that gets this permit once. Later attempts wait.
+    /// Returns `program`, set up to run under this permit. The permit is granted only once, so a restart of the program keeps waiting for it.
     func held(by program: Program = Program("sleep", ["999"])) -> Program {
         var program = program
         program.acquirePermit = { _ in
@@ -153,7 +153,7 @@ private final class FakePermit: Permit {
             self.holding
             Manifold.process(self.middle) { permits[1].held() }
             Manifold.process(slow, needs: self.holder, self.middle) { _, _ in Program("sleep", ["999"]) }
-            // While this worker runs, the engine does not ask the program to stop.
+            // This worker is slow to stop. It needs the program `slow`, so the engine does not ask that program to stop in the meantime.
             Manifold("last", needs: slow) { _ in Self.slow(until: end) }.stopping(graceful: .seconds(3_600))
         }
         try await withEngine(graph) { engine in
@@ -189,7 +189,7 @@ private final class FakePermit: Permit {
             }
             try await until(engine) { $0["slow"]?.state == .stopping }
             #expect(self.permit.ended == nil)
-            // The dependent can still use the program while it stops.
+            // Unless the program has crashed, it must keep running while its dependent stops.
             #expect(cause == "crash" || kill(process, 0) == 0)
             end.complete(.success(()))
             let hasFailed = ["crash", "failed check"].contains(cause)

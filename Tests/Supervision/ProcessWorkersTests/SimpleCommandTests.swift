@@ -3,7 +3,7 @@ import Testing
 @testable import ProcessWorkers
 
 @Suite struct SimpleCommandTests {
-    /// The character `^` marks the place of `exec`.
+    /// In each command, `^` marks the position at which `exec` must be inserted.
     @Test(
         "one simple command replaces its shell",
         arguments: [

@@ -190,7 +190,7 @@ struct HTTPServerTests {
                 _ = try await client.call(facade: "F", version: 1, method: "Extend")
                 #expect(handler.waits.withLock { $0.count } == 5 * round)
                 for reply in handler.waits.withLock({ $0 }) { reply.succeed() }
-                // This response follows the responses to the waits.
+                // This response arrives after the responses to the `Wait` calls, so those calls have ended before the next round.
                 _ = try await client.call(facade: "F", version: 1, method: "Extend")
             }
         }

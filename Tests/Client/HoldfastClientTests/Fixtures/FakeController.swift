@@ -71,8 +71,7 @@ final class FakeController: Sendable {
 
     func stop() async { await self.server.close(grace: .zero) }
 
-    /// Stores the replies that the test never sends. Otherwise they would be deallocated, and the client would receive
-    /// an error.
+    /// Keeps the replies that the test never sends. A reply that is deallocated without being sent would send an error to the client.
     private static let kept = Locked<[RPCReply]>([])
 
     private struct Handler: RPCHandler {

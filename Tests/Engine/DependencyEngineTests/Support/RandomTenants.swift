@@ -10,7 +10,7 @@ import Testing
 /// can join the group `routes`, and `w3` and `w4` can need it.
 struct RandomTenants {
     private struct Block {
-        /// Empty for the top level of the main graph.
+        /// The name prefix of this block's workers. Empty for the top level of the main graph.
         var prefix: String
         var workers: [Manifold]
         var nested: [Block]
@@ -30,14 +30,14 @@ struct RandomTenants {
         func fullName(_ name: String) -> String { self.prefix.isEmpty ? name : "\(self.prefix)/\(name)" }
     }
 
-    /// The blocks that each block can contain.
+    /// For each prefix, the prefixes of the blocks that can be nested in it.
     private static let layout = ["": ["main", "plugin"], "main": ["main/eu"], "t": ["t/a", "t/b"], "t/a": ["t/a/eu"]]
-    /// The prefixes that are installed separately at run time, each after those that enclose it.
+    /// The prefixes that are installed at run time, separately from the main graph. An enclosing prefix is listed before the prefixes inside it.
     private static let separate = ["main/x", "t", "t/a/x", "t/c"]
 
     var world: RandomWorld
     private let version = Locked<UInt64>(0)
-    /// The main graph and the separate prefixes.
+    /// The declared blocks, by prefix: the main graph, and those that were installed separately at run time.
     private var declarations: [String: Block] = [:]
     /// The full names of each worker's inputs and groups, as decided when its scope was declared.
     private var expected: [String: [String]] = [:]
@@ -75,8 +75,7 @@ struct RandomTenants {
         self.check()
     }
 
-    /// Ends all failures and parks, and reloads. The workers must then be those of a new machine with the same
-    /// declarations.
+    /// Stops injecting failures, resumes everything that is parked, and reloads. Then checks that the workers are the same as in a new machine with the same declarations.
     mutating func compareWithFreshStart() throws {
         self.world.isHealed = true
         while !self.parked.isEmpty { try self.resumeOutermost() }
@@ -135,8 +134,7 @@ struct RandomTenants {
             readiness: isJob ? .signalled : .started,
             isJob: isJob
         )
-        // The declared value is always that of the first settings, as if the worker had kept those settings since its
-        // start.
+        // Always declare version 0 of the settings, as if the worker still used the settings with which it first started. `source` returns the current version.
         let source = SettingSource { [version] in version.withLock { $0 } }
         if self.world.chance(0.4) { worker.settings = [DeclaredSetting(UInt64(0), source: source)] }
         return worker

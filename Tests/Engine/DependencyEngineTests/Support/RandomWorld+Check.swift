@@ -85,7 +85,7 @@ extension RandomWorld {
         if retryAt - self.now < requested { self.violation("\(node.name) restarts before the requested delay") }
     }
 
-    /// The manifold whose error must end the engine. If there are several fatal errors, the first one counts.
+    /// The manifold whose error must end the engine. If several manifolds had fatal errors, this is the first of them.
     var expectedEnd: ManifoldID? {
         self.fatalErrors.first
     }

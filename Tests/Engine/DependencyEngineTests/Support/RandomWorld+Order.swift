@@ -50,7 +50,7 @@ extension RandomWorld {
         }
     }
 
-    /// The value of `Instance.versions` for a worker that starts now.
+    /// The versions of the settings that a worker of this manifold would use if it started now. This includes the versions that its running required inputs use.
     func versions(of id: ManifoldID) -> Set<UInt64> {
         let node = self.machine.nodes[id]
         let inputs = node.inputs.filter { $0.kind == .required && !$0.isAfter }
@@ -58,7 +58,7 @@ extension RandomWorld {
         return Set(inputs + (node.manifold?.settings ?? []).compactMap { $0.value as? UInt64 })
     }
 
-    /// The value of `Instance.versions` after a fresh start.
+    /// The versions of the settings that this manifold and its required inputs would use in a newly started engine.
     func freshVersions(of name: String) -> Set<UInt64> {
         guard let manifold = self.declared.first(where: { $0.name == name }) else { return [] }
         let inputs = manifold.edges.filter { $0.kind == .required && !$0.isAfter }.flatMap {

@@ -25,8 +25,7 @@ struct RandomWorld {
         var wasReady = false
         /// Whether this instance depends on a lease that is about to expire.
         var hasLostLease = false
-        /// The versions of the settings in this instance's declaration, and of the settings on which its required
-        /// inputs were based.
+        /// The versions of the settings that this instance uses, directly or through its required inputs.
         var versions: Set<UInt64> = []
         /// The manifolds that have used this instance without interruption since the machine decided to stop it.
         /// Manifolds in a cycle with the instance are left out.
@@ -197,8 +196,7 @@ struct RandomWorld {
         }
     }
 
-    /// The key of the last instance that `begin` has created for a manifold. Do not use the machine's own `generation`
-    /// for this, because it increases before `begin` is called.
+    /// Identifies the latest instance of a manifold that `begin` has created. Do not use the machine's own `generation` for this, because it increases before `begin` is called.
     private func key(_ id: ManifoldID) -> Key { Key(id: id, generation: self.begun[id] ?? 0) }
 
     private mutating func begin(_ id: ManifoldID) {

@@ -27,7 +27,7 @@ final class FakeLeases: LeaseService {
         /// The result of `whenFree`: `true` if the lease is free, or `false` if it is still held at the deadline. With
         /// `nil`, `whenFree` never replies.
         var isFree: Bool? = true
-        /// Called in each `check`, which brings a real replica up to date.
+        /// Called in each `check`. Tests use it to update the replica, as a real `check` would.
         var onCheck: @Sendable () -> Void = {}
         /// Whether `perform` completes its calls.
         var completes = true
