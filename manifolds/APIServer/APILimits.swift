@@ -7,16 +7,14 @@ package struct APILimits: Sendable, Hashable {
     package var sessions = SessionLimits()
     /// The maximum number of connections to the port for other controllers.
     package var peerConnections = 64
-    /// How many log-ins of agents are accepted at once, or 0 for no limit.
+    /// How many log-ins of Juju's agents are accepted in a burst, or 0 for no limit.
     package var loginBurst = 0
-    /// The time after which one more log-in is accepted.
+    /// After a burst of log-ins has reached its limit, one more log-in is accepted per interval of this length.
     package var loginIntervalMilliseconds = 250
-    /// The limit for all leases, candidacies and pins of the cluster.
+    /// The maximum total size of all leases, candidacies and pins in the cluster, in bytes.
     package var stateBytes = LeaseLimits.defaultStateBytes
 
-    // The maximum number of connections of one account. This limit and the following ones apply to each account
-    // separately, and to each controller unless stated otherwise. Administrators are subject only to the limits for
-    // memory and waits.
+    // The maximum number of connections of one account. This limit and the following ones apply to each account separately. Each controller counts on its own, unless a comment says "in the whole cluster". Administrators are subject only to the limits for memory and for waiting calls.
 
     package var accountConnections = 1_000
     /// The rate at which an account may send lease operations, in bytes per second, or 0 for no limit. Revokes and the
@@ -32,8 +30,7 @@ package struct APILimits: Sendable, Hashable {
 
     package init() {}
 
-    /// Lowers the maximum number of connections, so that file descriptors remain for other controllers, the log and the
-    /// engine's socket. Also ensures that one account cannot use all connections.
+    /// Lowers the maximum number of client connections to fit the process's limit of `openFiles`. File descriptors then remain for other controllers, the Raft log and the engine's socket. Also limits each account to half of the connections.
     package mutating func reserveFiles(of openFiles: Int) {
         self.server.connections = min(
             self.server.connections,

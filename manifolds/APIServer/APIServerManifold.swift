@@ -30,7 +30,7 @@ package struct APIServerOptions: Sendable {
     package var monitoredLeases: @Sendable () -> [MonitoredLease] = { [] }
     /// The file in which the server saves the accounts.
     package var accountsFile: String?
-    /// Returns whether this controller would found a second cluster after the loss of only its own data. May block.
+    /// Returns whether this controller would create a second cluster if it lost its data, even while the other controllers keep theirs. May block.
     package var canFoundAlone: @Sendable () -> Bool = { false }
     /// How long calls may take to finish when the server stops. After this time, their connections are closed.
     package var grace = Duration.seconds(2)
@@ -45,7 +45,7 @@ package struct APIServerOptions: Sendable {
 }
 
 extension Manifold {
-    /// The API server. It receives all inputs as handles, so client connections stay open when another worker restarts.
+    /// The API server. Its inputs are deferred, so client connections stay open when another worker restarts.
     ///
     /// The server starts when this controller's identity is available, because TLS needs the certificate in it. If the
     /// identity changes later, only new connections use the new one. So certificates can be renewed without

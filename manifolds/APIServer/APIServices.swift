@@ -88,15 +88,13 @@ final class APIServices: Sendable {
 // MARK: Using the lease manager
 
 extension APIServices {
-    /// Returns the lease manager, and waits for it if it is restarting. Does not wait if `health.endsOperations` is
-    /// true, because the outage has then lasted too long.
+    /// Returns the lease manager, and waits for it if it is restarting. Does not wait if an outage has already lasted so long that clients should use another controller (`health.endsOperations`).
     private func leaseManager(within timeout: Duration) async throws -> any LeaseService {
         if let leases = self.leases.current { return leases }
         return try await self.leases.value(timeout: self.health.endsOperations ? .zero : timeout)
     }
 
-    /// Passes the operations of a call to the lease manager. If the lease manager is not running, waits for it. Rejects
-    /// the operations if it has not started before the time-out of the call.
+    /// Passes the operations of a call to the lease manager. If the lease manager is not running, waits for it to start. If the call times out first, rejects the operations.
     func perform(_ call: LeaseCall) {
         if let leases = self.leases.current { return leases.perform(call) }
         Task(executorPreference: Engine.threads) {
@@ -158,7 +156,7 @@ extension APIServices {
 
     /// Returns a copy of the replicated state that includes all changes that were complete before this call.
     func currentState() async throws(RPCFailure) -> FrozenState {
-        // A check waits until the replica is up to date.
+        // Check an empty list of leases. Like every check, this waits until the local replica is up to date.
         _ = try await self.read(timeout: .seconds(5)) { try await $0.check([], timeout: $1) }
         guard let raft = self.raft.current else { throw .tryAgain(Rejection(.tryAgain)) }
         return raft.read { $0.frozen }
@@ -182,7 +180,7 @@ extension APIServices {
         }
     }
 
-    /// Passes the accounts of the local replica to `accounts`.
+    /// Copies the accounts from this controller's replicated state to the `AccountDirectory`, which checks log-ins.
     func updateAccounts() {
         if let table = self.raft.current?.read({ $0.accounts }) { self.accounts.update(table) }
     }

@@ -4,8 +4,7 @@ import HoldfastLeases
 import HoldfastUtilities
 import Logging
 
-/// Stores the identity that new connections use. So the identity stays available when the
-/// worker that provides it is not running. Thread-safe.
+/// Stores this controller's latest identity, including the certificate for new connections. The identity stays available here while the worker `identity` is not running. Thread-safe.
 final class CurrentIdentity: Sendable {
     private let source: Deferred<ControllerIdentity>
     private let newest: Locked<ControllerIdentity>
@@ -25,7 +24,7 @@ final class CurrentIdentity: Sendable {
 
     var value: ControllerIdentity { self.newest.withLock { $0 } }
 
-    /// `Members.lastID`, from which clients notice new controllers. Cheap to read.
+    /// The largest controller id that the cluster has used. When it grows, clients can tell that a controller was added. Cheap to read.
     var lastID: UInt64? { self.newest.withLock { $0.members }.current.lastID }
 
     /// Receives new identities until the task is cancelled, and passes their accounts to `accounts`.

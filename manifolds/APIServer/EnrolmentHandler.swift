@@ -9,10 +9,10 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 
-/// Answers the calls of an empty controller; see `Enrolment`.
+/// Answers the calls of a controller that has no data yet, and wants to create or join a cluster; see `Enrolment`.
 package struct EnrolmentHandler: RPCHandler {
     private let describe: @Sendable () -> Enrolment.Answer
-    /// Adds the caller to the cluster. Nil if this controller is empty too.
+    /// Adds the calling controller to the cluster. `nil` if this controller has no data yet either.
     private var admit: (@Sendable (Enrolment.Request) async throws -> [String: String])?
 
     package init(describe: @escaping @Sendable () -> Enrolment.Answer) { self.describe = describe }
@@ -38,14 +38,14 @@ package struct EnrolmentHandler: RPCHandler {
     }
 
     package func route(_ request: HTTPRequest, as identity: ControllerIdentity) -> RouteDecision {
-        // An empty controller also answers the leader, whose certificate TLS has already verified.
+        // A member of a cluster accepts only callers that have the cluster's secret. A controller without data (`admit` is `nil`) must also answer the leader, so it accepts any certificate that TLS has verified.
         guard let certificate = request.peerCertificate,
             self.admit == nil || ClusterSecret.isProved(by: certificate, to: identity)
         else {
             return .respond(HTTPResponse(.forbidden, "this path needs the cluster's secret"))
         }
         return .rpc { connection in
-            // Limit the lifetime of the connection, so that it does not stay open after the authority was replaced.
+            // Close the connection after a while, so that a caller cannot keep using it after the certificate authority was replaced.
             connection.eventLoop.scheduleTask(in: .seconds(15)) { connection.close("the enrolment has taken too long") }
             return self
         }
@@ -90,7 +90,7 @@ extension Enrolment.Method {
             version: 1,
             method: self.rawValue,
             params: parameters,
-            // An admission needs a call to the new controller and two commits.
+            // Allow more time for `admit`, because the leader must call the new controller back and commit two log entries.
             timeout: Self.timeout * (self == .admit ? 3 : 1)
         ).decoded()
     }

@@ -108,7 +108,7 @@ extension RPCFailure {
     /// The error of calls that are ended because their connection is closing.
     static let cancelled = RPCFailure(code: "stopped", message: "the connection is closing")
 
-    /// This failure as the result of one item in a call with several items.
+    /// This error in the JSON form that reports the failure of a single item, in a call with several items.
     var asItem: JSONObject {
         var error: JSONObject = ["message": .string(self.message), "code": .string(self.code)]
         error["info"] = self.info

@@ -4,11 +4,10 @@ import HoldfastLeases
 import HoldfastResources
 import HoldfastUtilities
 
-/// Reads the state of the leases that have their own metrics. Thread-safe.
+/// Reads the state of the leases in the setting `monitored-leases`, for their metrics and alarms. Thread-safe.
 final class LeaseMonitor: Sendable {
     private let settings: @Sendable () -> [MonitoredLease]
-    /// When each current tenure began. If the history no longer has that date, this is when the monitor first saw the
-    /// tenure.
+    /// When the current holder of each monitored lease acquired it, by fencing token. If the lease history no longer contains that date, the value is the time at which this monitor first saw the holder.
     private let starts = Locked<[FencingToken: Date]>([:])
 
     init(settings: @escaping @Sendable () -> [MonitoredLease]) { self.settings = settings }

@@ -12,7 +12,7 @@ struct Alarm: Sendable {
     var alert: String
     var controller: UInt64?
     var worker: String?
-    /// Only accounts with the model of this lease may see the alarm.
+    /// The lease that the alarm is about, if any. Only accounts that can use the lease's model may see such an alarm.
     var lease: MonitoredLease?
     var isCritical = false
     var text: String
@@ -45,10 +45,10 @@ extension ClusterView {
     /// Packaging/monitoring/alerts.yml.
     func findAlarms() -> [Alarm] {
         let offsets = self.controllers.filter { self.report(of: $0) != nil }.map(\.clockOffset).sorted()
-        // With only two controllers, assume that this controller's clock is correct.
+        // With only two clocks, there is no majority, so assume that this controller's clock is correct.
         let median = offsets.count > 2 ? offsets[offsets.count / 2] : 0
         var alarms = self.clusterAlarms
-        // Without a leader, this controller's leases may be outdated.
+        // Raise alarms about leases only while there is a leader. Otherwise this controller's copy of the leases may be outdated.
         if self.report(of: self.id)?.leader != nil { alarms += self.monitoredLeases.compactMap(self.alarm) }
         for controller in self.controllers {
             let report = self.report(of: controller)
@@ -203,10 +203,10 @@ extension ClusterView {
                 )
             )
         }
-        // Other versions may encode the same state differently.
+        // Compare the digests (hashes of the lease state) only among controllers that run the same release, because other releases may encode the same state differently.
         let digests = self.controllers.compactMap { self.report(of: $0) }
             .filter { $0.version == report.version && $0.digest?.index == report.digest?.index }.map(\.digest)
-        // Blame each controller that is not part of a majority with the same digest.
+        // Raise the alarm for this controller unless a majority of the compared controllers has the same digest.
         if let digest = report.digest, digests.count(where: { $0 == digest }) * 2 <= digests.count {
             alarms.append(
                 Alarm(
@@ -295,7 +295,7 @@ extension Alarm {
                     "Resume it on that controller's page, or run 'holdfast engine resume \(problem.worker) --controller \(id)'."
                 )
             case .ready:
-                // The report can be seconds old, so do not claim that the worker still runs.
+                // The worker was ready when the report was made. But the report can be seconds old, so the text mentions only the past failures.
                 ("has failed several times", "This alarm ends when it has worked for a minute or two.")
             default: ("fails", "Remove the cause of its error. It restarts by itself.")
             }

@@ -48,7 +48,7 @@ struct ClusterReportsWorker: Worker, ClusterReports {
         var report: ControllerReport
         /// The sender's uptime.
         var now: Uptime
-        /// True until the sender has received a history. The receiver then replies with `history`.
+        /// True until the sender has received the cluster's recent activity from another controller. While this is true, the receiver fills in `history` in its reply.
         var needsHistory: Bool
         var history: History?
     }
@@ -60,9 +60,9 @@ struct ClusterReportsWorker: Worker, ClusterReports {
     let links: Deferred<PeerLinks>
     let workers: @Sendable () async -> EngineReport
     let measure: @Sendable () -> (ControllerReport, [MonitoredLease.Status])
-    /// `nil` before the first report, and after the worker has stopped.
+    /// The latest state of the whole cluster. `nil` before the first report, and after the worker has stopped.
     private let view = Watched<ClusterView?>.make(nil)
-    /// The messages that `update` has not handled yet. They arrive on Raft's event loop, so they are decoded later.
+    /// The messages from other controllers that `update` has not handled yet. They are stored undecoded, because they arrive on Raft's event loop, which must not be delayed.
     private let inbox = Locked<[(bytes: [UInt8], sender: UInt64, date: Date, time: Uptime)]>([])
 
     init(

@@ -26,7 +26,7 @@ struct ControllerReport: Sendable, Codable, Equatable {
     var statePercent: Int?
     /// On the leader, how many committed entries each other controller lacks.
     var lags: [UInt64: UInt64] = [:]
-    /// See `RaftStatistics.clockLagSeconds`.
+    /// How far the replicated global time is behind, in seconds; see `RaftStatistics.clockLagSeconds`.
     var clockLag: Double?
     /// The raw value of a `NodeHealth`. Later versions may send other values.
     var health: String?
@@ -41,10 +41,10 @@ struct ControllerReport: Sendable, Codable, Equatable {
     var availableBytes: UInt64?
     /// When the certificate expires, in seconds since 1970.
     var certificateExpiry: Double?
-    /// Why the first rejected plugin was rejected.
+    /// Why a plugin was rejected. If several were rejected, this describes the first.
     var rejectedPlugin: String?
     var problems: [Problem] = []
-    /// What the controller's clients have done since its start.
+    /// The counts of client operations since the controller started.
     var totals = Activity()
 
     func link(to id: UInt64) -> LinkStatus? { self.links?.first { $0.id == id } }
@@ -59,22 +59,21 @@ struct ControllerReport: Sendable, Codable, Equatable {
         (self.health, self.digest) = (raft.status.health.rawValue, raft.digest)
     }
 
-    /// Call this after adding Raft's statistics.
+    /// Adds the controller's health to the report. Call this after adding Raft's statistics, because an outage overrides their value of `isCaughtUp`.
     mutating func add(_ health: ControllerHealth) {
         self.problem = health.problem
         self.outages = health.outages.map(\.worker.rawValue)
         if !health.outages.isEmpty { self.isCaughtUp = false }
     }
 
-    /// Whether this is a working follower on which none of the leader's workers is parked or waits for a restart.
+    /// Whether this controller could take over the leadership. It must be a follower that has caught up, and none of the workers that a leader needs may be parked or backing off.
     var couldLead: Bool {
         let needed = EssentialWorker.allCases.filter(\.isLeaderDuty).map(\.rawValue) + ["leader-flag"]
         return self.role == "follower" && self.isCaughtUp == true
             && !self.problems.contains { needed.contains($0.worker) && [.parked, .backingOff].contains($0.state) }
     }
 
-    /// Records the workers that are parked or failing. Waiting workers are left out, because some always wait on a
-    /// follower.
+    /// Records the workers that are parked or failing. Workers that wait for an input are left out, because that is normal: on a follower, the leader's workers always wait.
     mutating func add(_ engine: EngineReport) {
         let failing = engine.manifolds.filter {
             [.parked, .backingOff].contains($0.state) || $0.attempt > 2 && $0.state != .waiting
@@ -93,7 +92,7 @@ struct Activity: Sendable, Codable, Equatable {
     var rejectedClaims = 0.0
     var rejectedExtensions = 0.0
     var rejectedCritical = 0.0
-    /// See `APIStatistics.delayedCalls`. Nil means 0; release 0.7 does not send it.
+    /// The number of calls that the API server began more than a second late; see `APIStatistics.delayedCalls`. Release 0.7 does not send it, and `nil` counts as 0.
     var delayedCalls: Double?
     /// The number of claim calls in each bucket of `Distribution.callSeconds`. Missing elements are 0.
     var latencies: [Double] = []

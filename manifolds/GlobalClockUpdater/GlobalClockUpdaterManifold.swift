@@ -14,7 +14,7 @@ extension Manifold {
     }
 }
 
-/// Requests a log entry every second, and whenever a lease expires. Each log entry sets the global time.
+/// Asks Raft for a new log entry every second, and whenever a lease is due to expire. Global time, by which leases expire, advances only through log entries.
 ///
 /// The Raft worker ignores a request while another log entry is in flight, because that entry also advances the global
 /// time.

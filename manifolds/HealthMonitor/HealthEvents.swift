@@ -63,8 +63,7 @@ struct HealthWarnings {
     }
 }
 
-/// Reports the total of rejected operations when an overload begins, then every minute, and after ten seconds without
-/// rejections.
+/// Decides when to log how many operations an overload has rejected: when the overload begins, then every minute, and finally after ten seconds without rejections.
 struct OverloadReports {
     private struct Overload {
         var start: Uptime

@@ -7,9 +7,7 @@ import HoldfastUtilities
 import Logging
 
 extension Manifold {
-    /// Checks the essential workers, the disk, the certificate and the load every second, and logs an event if an
-    /// operator has to act. Transfers the leadership if this controller leads, but one of the leader's workers stays
-    /// down.
+    /// Checks the essential workers, the disk, the certificate and the load every second, and logs an event if an operator has to act. If this controller is the leader and a worker that a leader needs stays down, transfers the leadership to another controller.
     ///
     /// The worker has no required input, so it can report the outage of any other worker.
     package static func healthMonitor(
@@ -102,8 +100,7 @@ struct HealthMonitorWorker: Worker {
     /// continues to serve in the meantime.
     private func handOver() async {
         let followers = self.clusterReports.current?.possibleLeaders
-        // If all followers have the same problem, each new leader would only transfer the leadership again. If there
-        // are no reports of the followers, Raft chooses the new leader.
+        // If no follower is fit to lead, keep the leadership, because a new leader would only transfer it again. If the worker `cluster-reports` is not running, `followers` is `nil`, and Raft chooses the new leader.
         guard followers != [] else { return }
         try? await self.raft.current?.administration?.transferLeadership(to: followers?.randomElement())
     }
@@ -113,7 +110,7 @@ struct HealthMonitorWorker: Worker {
     private func watchResources(_ context: WorkerContext) async throws {
         var warnings = HealthWarnings(path: self.path)
         var overload = OverloadReports()
-        // At the controller's start, the first measurement should already include the certificate.
+        // Wait briefly for the identity, so that the first check after the controller's start includes the certificate.
         _ = try? await self.identity.value(timeout: .seconds(1))
         while true {
             self.measure()

@@ -15,7 +15,7 @@ struct OutageTracker {
 
     private var downSince: [Key: Uptime] = [:]
 
-    /// Records which workers are down now, and returns those that were down in every call for `longestRestart`.
+    /// Records which workers are down now, and returns those that have been down without interruption for at least `longestRestart`.
     mutating func lasting(among down: [WorkerOutage], now: Uptime) -> [WorkerOutage] {
         let previous = exchange(&self.downSince, with: [:])
         return down.filter { outage in
@@ -28,7 +28,7 @@ struct OutageTracker {
 }
 
 extension WorkerOutage {
-    /// Describes a worker of this controller. Returns `nil` if it is ready.
+    /// Describes why a worker of this controller is down. Returns `nil` if the worker is ready.
     init?(_ worker: EssentialWorker, _ explanation: Explanation) {
         guard explanation.state != .ready else { return nil }
         let cause = explanation.rootCauses.first ?? explanation

@@ -8,7 +8,7 @@ struct ChangeHistory: Sendable {
     private struct Model {
         var changes: Deque<LeaseChange> = []
         var weight = 0
-        /// The position after the last change that was removed.
+        /// The position after the last change that was dropped to make space. A watch from an earlier position has missed changes.
         var start = WatchCursor(index: 0, offset: 0)
         var largestCount = 0
 
@@ -76,8 +76,7 @@ struct ChangeHistory: Sendable {
         return (entry.events, gap)
     }
 
-    /// Removes old changes of the busiest models. Each model can keep an equal share, plus what the less busy models do
-    /// not need.
+    /// Drops the oldest changes of the models with the most changes, until the history is below its limit. Each model may keep an equal share of the limit, plus a part of the shares that other models do not use.
     private mutating func makeSpace() {
         var free = self.limit - self.limit / 16
         let names = self.models.sorted { $0.value.weight < $1.value.weight }.map(\.key)
@@ -87,7 +86,7 @@ struct ChangeHistory: Sendable {
                 (model.start, model.weight) = (oldest.cursor, model.weight - oldest.weight)
                 (self.count, self.weight) = (self.count - 1, self.weight - oldest.weight)
             }
-            // A deque never frees its unused capacity.
+            // Copy the changes into a new deque if they have shrunk by half, because a deque never frees its unused capacity.
             if model.changes.count < model.largestCount / 2 {
                 (model.changes, model.largestCount) = (Deque(Array(model.changes)), model.changes.count)
             }
@@ -121,7 +120,7 @@ struct ChangeHistory: Sendable {
 }
 
 extension WatchQuery {
-    /// Whether the query selects a change of its model.
+    /// Whether the query selects this change. The caller must already have checked the model.
     fileprivate func matches(_ change: LeaseChange) -> Bool {
         strncmp(change.key.name, self.prefix, self.prefix.utf8.count) == 0 && change.token > self.tokensAbove
             && self.namespace.map { strcmp($0, change.key.namespace) == 0 } ?? true

@@ -67,7 +67,7 @@ final class LeaseWaiters: Sendable {
         return number
     }
 
-    /// Wakes clients after a lookup of their leases. Nil means that a lease is free.
+    /// Wakes the clients whose wait is over according to the given states of their leases. A `lease` of `nil` means that the lease is free.
     ///
     /// - Parameter numbers: the clients that may be woken. For clients that began to wait later, the lookup may be too
     ///   old.
@@ -90,13 +90,12 @@ final class LeaseWaiters: Sendable {
         }
     }
 
-    /// Identifies the newest waiter. Clients are numbered in the order in which they begin to wait.
+    /// The number of the client that most recently began to wait. Clients are numbered in ascending order.
     var lastNumber: UInt64 { self.state.withLock { $0.queue.lastNumber } }
 
     func removeAbandoned() { self.change { $0.queue.removeAbandoned() } }
 
-    /// Ends the waits of holders and standbys if a controller was added since the last call. These clients make few
-    /// other calls, so they need the response to the wait to learn the new controller's address in time.
+    /// If a controller has joined the cluster since the last call, makes all waits with a condition time out. Lease holders and standbys use such waits, and make few other calls. The early response lets them learn the new controller's address in time.
     func update(lastMemberID id: UInt64) {
         self.change { state in
             let previous = state.lastMemberID ?? id

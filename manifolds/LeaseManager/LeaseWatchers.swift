@@ -18,7 +18,7 @@ final class LeaseWatchers: Sendable {
 
         func wake(at cursor: WatchCursor?) {
             guard let cursor = [self.query.after, cursor].compactMap({ $0 }).max() else {
-                // The history has not begun yet, so the current position is unknown.
+                // No log entry has reached the history yet, so there is no cursor to return to the client.
                 return self.completion(.failure(LeaseServiceError(Rejection(.tryAgain))))
             }
             self.completion(.success(WatchAnswer(changes: [], cursor: cursor, gap: false)))
@@ -88,7 +88,7 @@ final class LeaseWatchers: Sendable {
         return id
     }
 
-    /// Ends a watch for which there were no changes. The watch receives the current position.
+    /// Ends a watch that has timed out or was cancelled before any change. The watch receives an answer with only the current cursor.
     func end(_ id: UInt64) {
         let (watch, end) = self.state.withLock { state in
             let watch = state.watches.removeValue(forKey: id)

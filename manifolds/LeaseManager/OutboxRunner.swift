@@ -7,7 +7,7 @@ import HoldfastUtilities
 import NIOCore
 import NIOPosix
 
-/// Adds a lock and a timer to the `Outbox`, and passes its submissions to the leader. Thread-safe.
+/// Runs the `Outbox`, which queues and retries this controller's operations. Adds a lock and a timer to it, and sends the operations to the leader. Thread-safe.
 ///
 /// It has no task of its own. The thread that adds a call or delivers outcomes also performs the next step.
 final class OutboxRunner: Sendable {
@@ -21,7 +21,7 @@ final class OutboxRunner: Sendable {
     private let transport: Deferred<any LeaseTransport>
     private let raft: Deferred<any RaftService>
     private let clock: any UptimeClock
-    /// The new calls by event loop. Each loop submits them together when it has handled its current events.
+    /// The calls that are not in the outbox yet, for each event loop. An event loop adds its calls together, after it has handled its pending events.
     private let incoming = Locked<[ObjectIdentifier: [LeaseCall]]>([:])
     private let timer: SoonestTimer
     private let state = Locked(State())
@@ -63,7 +63,7 @@ final class OutboxRunner: Sendable {
 
     /// Adds a call. A call without operations asks the leader for a read index.
     ///
-    /// On an event loop, the calls of one turn are assessed and sent together.
+    /// On an event loop, calls are collected until the loop has handled its pending events, and are then sent together.
     func add(_ call: LeaseCall) {
         guard let eventLoop = MultiThreadedEventLoopGroup.currentEventLoop else { return self.add([call]) }
         let id = ObjectIdentifier(eventLoop)

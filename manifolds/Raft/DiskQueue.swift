@@ -12,7 +12,7 @@ final class DiskQueue {
     enum Completion: Sendable {
         case saved
         case written(WriteTicket)
-        /// A message for this peer, with its data from the disk.
+        /// A Raft message for another controller, now filled with the data that was read from the disk.
         case loaded(Message, for: ServerID)
         case failed(String)
     }
@@ -89,7 +89,7 @@ final class DiskQueue {
         if !isJoined { self.enqueue(.write([write], upTo: ticket)) }
     }
 
-    /// Reads the data that a message lacks, after all queued writes.
+    /// Reads the log entries or the snapshot that an outgoing message still lacks. The read runs after all queued writes.
     func loadData(of message: Message, for peer: ServerID) { self.enqueue(.load(message, for: peer)) }
 
     /// Calls `body` on any thread when the write in progress has ended. Does not wait for queued writes.

@@ -21,7 +21,7 @@ extension RaftShell {
         for completion in exchange(&self.memberChanges, with: [:]).values { completion(.unknown) }
     }
 
-    /// Logs and reports a changed configuration.
+    /// If the committed list of the cluster's members has changed, logs the new list and passes it to `membersChanged`.
     func publishMembers() {
         let committed = self.node.appliedConfiguration
         guard committed.lastID != 0, committed != self.members else { return }

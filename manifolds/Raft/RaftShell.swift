@@ -42,8 +42,7 @@ final class RaftShell {
         var halted: (NodeHalt) -> Void
         /// Called with the committed configuration when it has changed.
         var membersChanged: (ClusterConfiguration) -> Void = { _ in }
-        /// Records which entries the other controllers have stored. Also contains the last entry that they expect this
-        /// controller to have.
+        /// Records which log entries each controller has stored, to detect a disk that was replaced by an old copy. Also contains the last entry that the other controllers expect this controller to have.
         var starts: StartHistory?
         /// Whether messages can be sent to a controller now.
         var isConnected: (ServerID) -> Bool = { _ in true }
@@ -55,7 +54,7 @@ final class RaftShell {
     /// The status that other workers receive. `node.status` can be newer. If the term or vote has changed, it is
     /// written to the disk before `visibleStatus` changes.
     var visibleStatus: NodeStatus
-    /// The leader according to the latest event in the log.
+    /// The leader that this controller last named in a log message, with its term.
     var loggedLeader: (id: ServerID, term: Term)?
     var proposer: Proposer
     /// Proposes the queued operations at the time that `proposer` allows.
@@ -76,7 +75,7 @@ final class RaftShell {
     /// The callers that wait for a change of the members, by tag.
     var memberChanges: [UInt64: (MemberChangeFailure?) -> Void] = [:]
     var lastChangeTag: UInt64 = 0
-    /// The health that other workers have last received.
+    /// The health of the node, as last published to other workers.
     var health = NodeHealth.healthy
     var isComputingDigest = false
     var lag = LagReports()
@@ -245,8 +244,7 @@ final class RaftShell {
         self.armTimer()
     }
 
-    /// Performs the waiting actions that neither write nor send anything. A leader whose disk hangs can then still step
-    /// down.
+    /// Performs the queued actions that neither write nor send anything, without waiting for the disk. So a leader whose disk hangs can still report that it has stepped down.
     private func performReports() {
         for action in exchange(&self.actions, with: []) {
             switch action {

@@ -3,12 +3,12 @@ import Glibc
 import HoldfastResources
 import HoldfastUtilities
 
-/// Decides whether a controller has worked long enough since its last crash or stall.
+/// Decides whether a controller is stable, which means that it has worked without interruption for long enough since its last crash or stall.
 struct Stability {
     /// The longest time between two calls of `observe`, unless the controller stalls.
     static let observationInterval = Duration.milliseconds(250)
     private static let shortestStall = Duration.seconds(1)
-    /// How long a controller must work after an interruption.
+    /// How long a controller must work after a crash or stall before it counts as stable.
     private static let recovery = Duration.seconds(6)
     /// Two interruptions within this time count as a loop of crashes or stalls. To become stable, the controller must
     /// then work for longer than it did between the two interruptions.
@@ -20,7 +20,7 @@ struct Stability {
     private var interruption: (end: Uptime, loop: Duration)?
     private var wasStalled = false
 
-    /// - Parameter previousStart: when the previous run began, if it has not ended normally.
+    /// - Parameter previousStart: when Raft was last started, if it crashed afterwards. Otherwise `nil`.
     init(previousStart: Uptime?, now: Uptime) {
         self.lastObservation = now
         guard let previousStart else { return }
@@ -48,7 +48,7 @@ struct Stability {
     }
 }
 
-/// A file that exists while Raft runs. If it exists at a start, the previous run has crashed. The methods block.
+/// A file that exists while Raft runs. If the file already exists when Raft starts, Raft did not stop normally the last time. The methods block the calling thread.
 struct RunMarker {
     private let path: String
 

@@ -5,33 +5,33 @@ import HoldfastRPC
 import HoldfastRPCServer
 import HoldfastUtilities
 
-/// What all accounts use together on this controller. Thread-safe.
+/// Counts the connections, waiting calls and large reads of all accounts together on this controller. Thread-safe.
 final class SharedQuota: Sendable {
-    /// The limit for the waits of all accounts together, as a multiple of the limit for one account.
+    /// All accounts together may have this many times as many waiting calls as a single account.
     fileprivate static let accountsWithAllWaits = 10
 
-    /// The scans of the accounts with the role `user`.
+    /// The shared rate limit for the large reads (scans) of all accounts with the role `user`.
     fileprivate let scans = BudgetGroup()
     fileprivate let connections = Locked(AccountUsage())
     fileprivate let waits = Locked(AccountUsage())
 }
 
-/// What all connections of one account use on this controller. Thread-safe.
+/// Counts and limits the resources that one account uses on this controller, across all its connections. Thread-safe.
 final class AccountQuota: Sendable {
     /// The leases and pins that the account has requested, but that the local replica does not contain yet.
     private struct Reservations {
         var total = Usage()
-        /// The reservations of finished calls. Each ends when the replica has applied the log entry at `index`.
+        /// The reservations of calls that have finished. Each reservation is removed when the local replica has applied the log entry at `index`, because the replica then counts these leases and pins itself.
         var finished = Deque<(index: UInt64, usage: Usage)>()
     }
 
     let id: AccountID
     let role: Role
     let connections: ConnectionGroup
-    /// The rate for operations, if the operator has set one.
+    /// The account's rate limit for lease operations. `nil` if there is none.
     let operations: ClientBudget?
     let scans: ClientBudget?
-    /// Runs the account's scans, and charges their time to `scans`.
+    /// Runs the account's large reads (scans), and counts their processor time against the rate limit `scans`.
     let scanExecutor: ReadExecutor
     let shortExecutor = ReadExecutor(charging: nil, on: ReadExecutor.shortThreads)
     private let shared: SharedQuota
@@ -46,7 +46,7 @@ final class AccountQuota: Sendable {
         self.connections = ConnectionGroup(id: id, memoryBytes: limits.accountMemoryBytes)
         let hasRate = role != .admin && limits.accountBytesPerSecond > 0
         self.operations = hasRate ? ClientBudget(bytesPerSecond: limits.accountBytesPerSecond) : nil
-        // Delayed scans resume together, so that they share a read index.
+        // Round the delays to steps of 50 ms. Delayed reads then resume together, and need only one request to the leader for a read index.
         let scans = ClientBudget(
             bytesPerSecond: limits.accountScanBytesPerSecond,
             group: role == .user ? shared.scans : nil,
@@ -70,7 +70,7 @@ final class AccountQuota: Sendable {
 
     func removeConnection() { if self.role != .admin { self.shared.connections.withLock { $0.add(-1, to: self.id) } } }
 
-    /// Counts waits, or throws if there are too many.
+    /// Adds `count` to the number of leases and watches that the account waits for. Throws if that would exceed a limit.
     func addWaits(_ count: Int) throws(RPCFailure) {
         let limit = self.limits.accountWaits
         try self.add(
@@ -98,7 +98,7 @@ final class AccountQuota: Sendable {
         }
     }
 
-    /// Reserves new leases and pins before they are requested. Throws if the account would have too many.
+    /// Counts new leases and pins against the account's quota before they are sent to the leader. Throws if the account would have too many.
     ///
     /// - Parameter held: what the account holds according to a replica that has applied the log entry at
     ///   `appliedIndex`.
@@ -126,7 +126,7 @@ final class AccountQuota: Sendable {
         }
     }
 
-    /// Ends the reservation of a call as soon as the local replica contains its outcomes.
+    /// Releases the quota that `reserve` has set aside for a call. If operations of the call were applied, the release takes effect only when the local replica has applied them too.
     func endReservation(_ usage: Usage, after outcomes: [OperationOutcome]) {
         guard usage != Usage() else { return }
         let index = outcomes.lazy.compactMap { if case .applied(_, let index) = $0 { index } else { nil } }.max()

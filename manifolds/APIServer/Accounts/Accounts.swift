@@ -8,10 +8,9 @@ struct APIAccount: Sendable, Hashable {
     var name: String
     var role: Role
     var tokenHash: String
-    /// The numbers of the models that the account can use, beginning with its default model. Administrators can use
-    /// all.
+    /// The numbers of the models that the account can use, beginning with its default model. Administrators can use every model.
     var models: [UInt64] = [0]
-    /// The hash of the previous token, while a rotation keeps it valid.
+    /// The hash of the account's previous token, which can stay valid for a while after it was replaced.
     var oldTokenHash: String?
 
     var validHashes: Set<String> { [self.tokenHash, self.oldTokenHash ?? self.tokenHash] }
@@ -27,8 +26,7 @@ struct APIAccount: Sendable, Hashable {
 
 /// All accounts and models of the cluster.
 ///
-/// The accounts in `cluster.json` are administrators, unless the replicated table has an entry with the same name. So
-/// an operator with access to a controller's files can add an administrator after all tokens were lost.
+/// Each account in the file `cluster.json` is an administrator, unless the replicated table has an entry with the same name. So if all account tokens are lost, an operator can regain access by adding an account to that file.
 struct Accounts: Sendable {
     private(set) var table = AccountTable()
     let initial: [Account]
@@ -47,7 +45,7 @@ struct Accounts: Sendable {
         for account in initial { self.read(account.name) }
     }
 
-    /// Reads the accounts and models that have changed.
+    /// Replaces the table, and updates the lookup dictionaries for the accounts and models that have changed.
     mutating func update(_ table: AccountTable) {
         let old = exchange(&self.table, with: table)
         for name in Self.changedNames(old.accounts, table.accounts) { self.read(name) }
@@ -92,8 +90,7 @@ struct Accounts: Sendable {
         for key in [name, model.uuid] { self.modelsByName[key] = model }
     }
 
-    /// The models that an account can use, beginning with its default model. A controller has no account, and can use
-    /// all.
+    /// The models that an account can use, beginning with its default model. `nil` stands for another controller, which can use every model.
     func models(of account: APIAccount?) -> [Model] {
         guard let account, account.role != .admin else {
             return self.modelsByNumber.values.sorted { $0.number < $1.number }
@@ -104,14 +101,12 @@ struct Accounts: Sendable {
     /// Finds a model that the account can use, by its name or UUID. Without a name, returns the default model.
     func model(_ name: String?, of account: APIAccount?) -> Model? {
         guard let account, account.role != .admin else { return self.modelsByName[name ?? self.firstModel.name] }
-        // The default model never changes, because a client would not notice that its claims now refer to leases of
-        // another model.
+        // If the default model was removed, do not fall back to another model. The client would not notice that its claims now refer to different leases.
         guard let name else { return account.models.first.flatMap { self.modelsByNumber[$0] } }
         return self.modelsByName[name].flatMap { account.models.contains($0.number) ? $0 : nil }
     }
 
-    /// Returns the accounts with this token. The time of the search depends only on the hash, which reveals nothing
-    /// about tokens.
+    /// Returns the accounts that accept this token. The lookup uses the token's hash, so an attacker cannot learn a valid token by measuring its duration.
     func accounts(token: String) -> [APIAccount] { self.byHash[Account.hash(of: token)] ?? [] }
 
     /// Returns the tag of the account with this token, or `nil` unless exactly one account has it.

@@ -6,8 +6,7 @@ import Logging
 
 /// Logs which client did what. Thread-safe.
 ///
-/// Changes by operators and administrators are always logged. Events that other clients can repeat are limited, so that
-/// they cannot displace other lines in the journal.
+/// Changes by operators and administrators are always logged. Log-ins, rejected calls and the actions of Juju's agents are rate-limited, so that a client cannot flood the journal with them.
 final class AuditLog: Sendable {
     enum Event: String, CaseIterable {
         case login
@@ -27,7 +26,7 @@ final class AuditLog: Sendable {
         var account: String?
     }
 
-    /// How many limited events of one kind and account are logged between two calls of `summarize`.
+    /// How many rate-limited events are logged for each kind of event and each account, between two calls of `summarize`.
     static let limit = 20
 
     private let logger: Logger
@@ -35,7 +34,7 @@ final class AuditLog: Sendable {
 
     init(logger: Logger) { self.logger = logger }
 
-    /// The number of events since the start, by name.
+    /// How often each kind of event has occurred since this object was created. The keys are the names of the events.
     var totals: [String: UInt64] {
         let total = self.counts.withLock { $0.total }
         return Dictionary(uniqueKeysWithValues: Event.allCases.map { ($0.rawValue, total[$0] ?? 0) })
@@ -54,8 +53,7 @@ final class AuditLog: Sendable {
         )
     }
 
-    /// - Parameter account: the name of an existing account. A name that a client has only claimed to have belongs in
-    ///   `message`.
+    /// - Parameter account: the name of an existing account, or `nil`. If a client has sent an unknown name, put that name in `message` instead.
     func record(
         _ event: Event,
         account: String?,

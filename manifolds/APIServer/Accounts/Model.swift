@@ -6,12 +6,12 @@ struct Model: Sendable, Hashable {
     static let grantLimit = 40
 
     var name: String
-    // `StoredModel` describes these properties.
+    // `StoredModel` documents the following properties.
     var uuid: String
     var number: UInt64
     var tokensAbove: UInt64 = 0
 
-    /// Juju's clients expect this name.
+    /// The name of the cluster's first model. Juju's clients expect this name.
     static let firstName = "controller"
 
     /// The model with which the cluster was created.

@@ -5,12 +5,10 @@ import HoldfastLeases
 import HoldfastRPC
 import HoldfastResources
 
-// The cluster remembers the addresses of removed controllers. Otherwise, such a controller would join again as soon as
-// its volume is deleted. Each record is a removed account with a reserved name, so the previous release can still read
-// the state. A record has no effect while a member has the address, so a failed removal can leave it behind.
+// The cluster records the address of each removed controller. Otherwise, that controller would join again as soon as its data is deleted. Each record is stored as a removed account with a reserved name, so that the previous release can still read the state. A record is ignored while a member has its address, so a record that remains after a failed removal does no harm.
 
 extension FacadeCall {
-    /// Adds or deletes the record of a removal at an address.
+    /// Adds or deletes the record that keeps a removed controller at `address` from joining the cluster again.
     func setRemoved(_ isRemoved: Bool, at address: String) async throws(RPCFailure) -> RemovedAddress {
         let name = recordName(of: address)
         let record: StoredAccount? = isRemoved ? .removedAdministrator : nil
@@ -26,10 +24,9 @@ extension FacadeCall {
 }
 
 extension APIServices {
-    /// Throws if an administrator has removed this empty controller.
+    /// Throws if a controller without data asks to join from the address of a controller that an administrator has removed.
     ///
-    /// Before a replacement, deletes any record of a removal at its address. That record would keep the controller out
-    /// if the leader crashed between removing the old member and adding the new one.
+    /// If the new controller replaces a current member at that address, deletes the record of the removal instead. Otherwise the record would keep the new controller out if the leader crashed between removing the old member and adding the new one.
     func prepareAdmission(_ request: Enrolment.Request) async throws(RPCFailure) {
         guard let table = self.raft.current?.read({ $0.accounts }) else { throw .notLeader(nil) }
         let address = request.controller.address
@@ -44,5 +41,5 @@ extension APIServices {
     }
 }
 
-/// Uses a hash, because an address can be longer than the name of an account.
+/// Returns the account name under which the removal of a controller at `address` is recorded. The name contains a hash, because an address can be too long for an account name.
 private func recordName(of address: String) -> String { "\(reservedAccountPrefix)at-\(Account.hash(of: address))" }

@@ -8,8 +8,7 @@ import HoldfastResources
 extension Facade {
     /// `Account` version 1, with which administrators manage accounts.
     ///
-    /// The client chooses the token. So it can repeat a call, and has the token even if it receives no response. An
-    /// administrator who rotates their own token receives no response, because the change closes the connection.
+    /// The client, not the server, chooses each new account token. So the client can repeat a call, and has the token even if the response is lost. An administrator who rotates their own token receives no response, because the change closes the connection.
     static let account = Facade(
         name: "Account",
         version: 1,
@@ -33,7 +32,7 @@ extension Facade {
                 return try await call.changeAccount("add") { accounts throws(RPCFailure) in
                     let models = try accounts.models(named: request.models ?? [], for: role)
                     let name = role == .agent && models[0].number != 0 ? "\(tag):\(models[0].name)" : tag
-                    // An account whose models were all removed can be declared again.
+                    // If all models of an existing account were removed, treat the account as new, so that it can be added again.
                     guard let old = accounts.byName[name], !accounts.models(of: old).isEmpty else {
                         guard let hash else { throw .notValid("\"token\" is required") }
                         return (name, APIAccount(name: name, role: role, tokenHash: hash, models: models.map(\.number)))
@@ -96,8 +95,7 @@ extension FacadeCall {
         return accounts
     }
 
-    /// Sets or removes the account that `change` returns. Calls `change` again if another client has changed the
-    /// accounts first. So one administrator remains even if two administrators try to remove each other.
+    /// Sets or removes the account that `change` returns. Calls `change` again if another client has changed the accounts first. So if two administrators try to remove each other at the same time, only one of them succeeds.
     ///
     /// - Parameter verb: describes the change in the audit log.
     @discardableResult
@@ -119,15 +117,14 @@ extension FacadeCall {
 
     /// A change of one account or model.
     struct RecordChange<Response> {
-        /// Nil if there is nothing to change.
+        /// The command that makes the change. `nil` if there is nothing to change.
         var command: LeaseCommand?
         /// Describes the change in the audit log.
         var action: String
         var response: Response
     }
 
-    /// Applies a change, and sets the field `changed` of its response. Calls `plan` again if another client has changed
-    /// the table first.
+    /// Applies the change of an account or model that `plan` returns, and sets the field `changed` of the response. Calls `plan` again if another client has changed the accounts or models in the meantime.
     func changeRecord<Response>(
         _ changed: WritableKeyPath<Response, Bool?>,
         _ plan: (Accounts) throws(RPCFailure) -> RecordChange<Response>
@@ -163,7 +160,7 @@ extension FacadeCall {
 extension Accounts {
     /// Returns the command that gives an account the token with this hash, or nil if there is nothing to change.
     ///
-    /// - Parameter milliseconds: how long the current token stays valid. Nil ends all other tokens at once.
+    /// - Parameter milliseconds: how long the current token stays valid. With `nil`, all previous tokens become invalid immediately.
     fileprivate func rotation(of account: APIAccount, to hash: String, keepingOldFor milliseconds: UInt64?)
         throws(RPCFailure) -> LeaseCommand?
     {
@@ -179,8 +176,7 @@ extension Accounts {
             )
         }
         guard hash != account.tokenHash else {
-            // The account already has this token. The call changes something only if it ends an old token that is still
-            // valid.
+            // The account already has the requested token. A command is needed only if a previous token is still valid, and the caller has not asked to keep it.
             return hasOldToken && milliseconds == nil ? keepingCurrentToken(for: 0) : nil
         }
         guard let milliseconds else {
@@ -188,7 +184,7 @@ extension Accounts {
             changed.tokenHash = hash
             return self.command(settingAccount: account.name, to: changed)
         }
-        // An account has at most one old token. Replacing that token would disconnect the clients that still use it.
+        // An account can keep only one previous token. A second rotation would invalidate that token early, and disconnect the clients that still use it.
         guard !hasOldToken else {
             throw .notValid(
                 "the previous token of \(account.name) is still valid: wait for its end, or repeat the last rotation with the same token. A rotation that keeps no old token ends it at once"
@@ -227,7 +223,7 @@ extension Accounts {
         let prefix = isAgent ? name.contains("/") ? "unit-" : "application-" : "user-"
         let kinds: [EntityTag.Kind] = isAgent ? [.unit, .application] : [.user]
         let tags = [name, prefix + (isAgent ? name.replacing("/", with: "-") : name)].compactMap(EntityTag.init)
-        // The holders of a user called `user-a` could not be distinguished from those of the user `a`.
+        // Reject a user called `user-a`, because its holder names could be confused with those of the user `a`, whose tag is `user-a`.
         guard let tag = tags.first(where: { kinds.contains($0.kind) }), !tag.description.hasPrefix("user-user-") else {
             throw .notValid(
                 isAgent

@@ -18,10 +18,10 @@ extension Facade {
 
 /// The log-in request. It is the only request that is accepted from a client that has not logged in.
 struct Login: Sendable {
-    /// `nil` for a bearer token, whose account the server must find.
+    /// The name that the client logs in with, such as `user-alice`. `nil` if the client has sent only a bearer token, so that the server must look up the account.
     private(set) var tag: String?
     let token: String
-    /// See `APIClient.wantsBriefResults`.
+    /// Whether results should omit the fields that only repeat the request.
     private(set) var wantsBriefResults = false
     /// The version of Juju's client. Clients for Juju 2.9 send none.
     private var clientVersion: String?

@@ -118,7 +118,7 @@ private enum Leadership {
 }
 
 extension Leadership {
-    /// Performs a command for the lease of the caller's application.
+    /// Pins or unpins the leadership lease of the caller's application, as `command` determines.
     static func changePin(_ call: FacadeCall, _ reply: RPCReply, _ command: (LeaseKey) -> LeaseCommand)
         throws(RPCFailure)
     {
@@ -174,7 +174,7 @@ private enum Singular {
         let tag = try fields.requiredText(field, bytes: 1...EntityTag.maximumLength)
         let names = ["model-": call.model, "controller-": call.services.identity.clusterID]
         guard let (_, name) = names.first(where: { tag == $0 + $1 }) else { throw .permissionDenied }
-        // The lease of the whole cluster is the same for the connections of all models.
+        // The lease that is named after the cluster is always stored in the first model, so that the clients of all models compete for the same lease.
         let model = name == call.model ? call.model : call.services.identity.model
         return LeaseKey(namespace: LeaseNamespace.singularController, model: model, name: name)
     }
@@ -222,7 +222,7 @@ extension FacadeCall {
             )
         }
         try self.client.checkRate(of: operations, raft: self.services.raft.current)
-        // Juju's clients send no time-out, so all their claims get this one.
+        // Juju's clients send no time-out, so use a fixed time-out for their claims.
         self.perform(operations, timeout: .seconds(5)) { _, outcomes in
             reply.succeed {
                 $0.writeResults(outcomes, invalid) { text, outcome in
@@ -234,7 +234,7 @@ extension FacadeCall {
 }
 
 extension RPCFailure {
-    /// The error that Juju's clients expect for a claim that failed. `nil` if the client has the lease now.
+    /// The error that Juju's clients expect for a claim that failed. `nil` if the client now holds the lease.
     ///
     /// - Parameter denied: the text that is both the code and the message if another client holds the lease.
     init?(claim outcome: OperationOutcome, denied: String) {

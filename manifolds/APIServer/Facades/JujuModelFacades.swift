@@ -5,8 +5,7 @@ import HoldfastRPCServer
 import HoldfastUtilities
 
 extension Facade {
-    /// The methods that python-libjuju calls in `Controller.connect` and `Model.connect`. Each facade has one version
-    /// for the client 2.9 and one for the client 3.6. The models contain no machines or applications.
+    /// The methods that python-libjuju calls in `Controller.connect` and `Model.connect`. Each facade is offered in two versions, for the releases 2.9 and 3.6 of that library. The responses describe every model as having no machines or applications.
     static let jujuModel: [Facade] =
         Self.versions(
             "ModelManager",

@@ -16,12 +16,11 @@ enum LeaseCallLimits {
     static let defaultTimeoutMilliseconds: Int64 = 5_000
     static let defaultWatchMilliseconds: Int64 = 30_000
     static let listItems: ClosedRange<Int64> = 1...10_000
-    /// A page of a list ends when it has this many bytes.
+    /// The size in bytes at which a response to `List` is cut off. The remaining leases go on the next page.
     static let listBytes = 1 << 20
-    /// An answer to a watch ends when it has this many bytes.
+    /// The size in bytes at which a response to `Watch` is cut off.
     static let watchBytes = 256 << 10
-    /// This many bytes of an answer to a watch do not count against the account's scan rate. While the account exceeds
-    /// that rate, an answer ends when it has this many bytes.
+    /// This many bytes of each response to `Watch` do not count against the account's rate limit for reads. While the account exceeds that limit, responses are cut off at this size.
     static let freeWatchBytes = 2 << 10
     static let defaultListItems: Int64 = 1_000
     /// The largest allowed fencing token, and the largest allowed global time in milliseconds. Some JSON readers do not
@@ -109,9 +108,7 @@ struct LeaseItem: Sendable {
         )
     }
 
-    /// Returns what ends a wait, in addition to the lease becoming free. With the field `holder`, the wait ends when
-    /// this holder has the lease. With `token`, the wait ends when the lease has a larger token, or is a session with a
-    /// larger version. With both `token` and `revoking`, the wait also ends when the holder must give up the lease.
+    /// Returns the condition that ends a call of `Wait` even though the lease is not free. With the field `holder`, the wait ends when that holder holds the lease. With `token`, the wait ends when the lease's fencing token, or the version of a session, is larger than this number. With both `token` and `revoking`, the wait also ends when the holder is asked to release the lease.
     func waitCondition() throws(RPCFailure) -> WaitCondition {
         let hasHolder = self.fields.raw("holder") != nil || self.fields.raw("instance") != nil
         let orRevoking = try self.fields.flag("revoking") ?? false
@@ -127,9 +124,7 @@ struct LeaseItem: Sendable {
         "holder", "instance", "value", "duration-ms", "session", "priority", "hand-over", "token",
     ]
 
-    /// Returns the item as a claim. With the field `session`, the lease lasts as long as the session of the instance.
-    /// With `priority`, the client becomes a candidate if the lease is held. With both `priority` and `token`, the
-    /// client becomes a standby.
+    /// Returns the claim that this item describes. With the field `session`, the lease has no duration of its own, and ends with the holder's session. With `priority`, the client is queued as a candidate if the lease is held. With both `priority` and the current holder's `token`, the client becomes a standby; see docs/leases/leases.md.
     func claim() throws(RPCFailure) -> LeaseCommand {
         let isInSession = try self.fields.flag("session") ?? false
         if isInSession, self.fields.raw("duration-ms") != nil {
@@ -214,8 +209,7 @@ extension Fields {
         return name
     }
 
-    /// Returns the name, the instance or the value of a holder. The text cannot contain a separator, because the
-    /// separators are control characters.
+    /// Returns the name, the instance or the value of a holder from the field `key`. `Holder` joins these parts with control characters. `text` rejects all control characters, so a part cannot contain such a separator.
     func holderPart(_ key: String) throws(RPCFailure) -> String? {
         try self.text(key, bytes: LeaseCallLimits.nameBytes)
     }

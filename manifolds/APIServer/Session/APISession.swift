@@ -79,7 +79,7 @@ final class APISession: RPCHandler {
             let method = try self.registry.method(request, for: client)
             let named = request.modelNames.filter { $0 != client.models.defaultUUID }
             let models = named.filter { client.models.find($0) != nil }
-            // The client may have received access to a model in a log entry that this controller has not applied yet.
+            // The call names a model that the client cannot use. Catch up with the leader before rejecting the call, because the client may just have been granted access.
             if models.count < named.count, replicaDelay == nil { throw .needsCurrentReplica }
             let kind = method.kind(of: request)
             var reply = reply
@@ -231,8 +231,7 @@ final class APISession: RPCHandler {
             if case .failure(let error) = result, isSecondCheck || error.isTemporary { throw error }
             guard case .success(let client?) = result else {
                 if isSecondCheck { throw accounts.loginFailed(isCaughtUp: isCaughtUp) }
-                // This controller may not have applied a new account or model yet. It asks the leader for an update
-                // only if the token is valid.
+                // The account token is valid, but the log-in has failed, perhaps because this controller has not applied a new model or grant yet. So catch up with the leader, and try again. A wrong token causes no request to the leader, only a second check after a delay.
                 if case .failure = result {
                     return self.services.updateReplica(on: self.connection.eventLoop) { failure in
                         if let failure {
@@ -253,7 +252,7 @@ final class APISession: RPCHandler {
             self.services.audit.record(.login, client, "logged in")
             completion(.success(client))
         } catch {
-            // Do not log unknown names of users, because a client may have sent its token in the wrong field.
+            // If no account has this user name, do not log the name. The client may have sent its secret token as the name by mistake.
             let account = accounts.current.byName[tag]?.name
             let name =
                 account ?? EntityTag(tag).flatMap { $0.isAgent ? $0.description : nil } ?? "an unknown user"
@@ -291,8 +290,7 @@ final class APISession: RPCHandler {
         }
     }
 
-    /// Runs a call in a task, which is cancelled when the connection closes. The task of a wait is also
-    /// cancelled when the server stops.
+    /// Runs a call in a task, which is cancelled when the connection closes. If the call waits for an event, the task is also cancelled when the server stops.
     private func run(
         _ answer: @escaping @Sendable (FacadeCall) async throws(RPCFailure) -> RPCResult,
         _ call: FacadeCall,
@@ -333,7 +331,7 @@ final class APISession: RPCHandler {
         self.endCalls()
     }
 
-    /// Closes the connection. Ends all calls immediately, because the client can delay the closing.
+    /// Closes the connection. Ends all calls without waiting until the connection is closed, because the client can delay that.
     private func end(_ reason: String) {
         self.connection.close(reason)
         self.endCalls()
@@ -382,8 +380,7 @@ extension RPCRequest {
         return Set(names)
     }
 
-    /// How long this call may wait for an up-to-date replica. A very short or invalid time-out must not hide the call's
-    /// real error.
+    /// How long this call may wait for the local replica to catch up with the leader. This is at least one second, so that a call with a very short or invalid time-out gets its real error instead of `try again`.
     fileprivate var replicaTimeout: Duration {
         let longest = LeaseCallLimits.defaultTimeoutMilliseconds
         let requested = self.params["timeout-ms"]?.int.flatMap { $0 > 0 ? $0 : nil } ?? longest
@@ -392,8 +389,7 @@ extension RPCRequest {
 }
 
 extension FacadeCall {
-    /// Waits until the account may start another scan. Throws if that takes longer than the time-out, or if the task is
-    /// cancelled.
+    /// Waits until the account's rate limit allows another large read (scan). Throws if the delay would exceed the call's time-out, or if the task is cancelled.
     func waitForScanBudget(_ budget: ClientBudget?) async throws(RPCFailure) {
         let delay = budget?.charge(0) ?? .zero
         let isInTime =
