@@ -20,7 +20,8 @@ struct Figure: Sendable, Hashable {
 
     /// The approximate 95 % confidence interval of the median, or `nil` for fewer than ten samples.
     ///
-    /// With a probability of 95 %, between n/2 - 0.98 √n and n/2 + 0.98 √n of n samples are below the true median. So the interval reaches from the sorted sample at the first of these positions to the sample at the second.
+    /// With a probability of 95 %, between n/2 - 0.98 √n and n/2 + 0.98 √n of n samples are below the true median. So
+    /// the interval reaches from the sorted sample at the first of these positions to the sample at the second.
     private var interval: ClosedRange<Double>? {
         let count = self.samples.count
         guard count >= 10 else { return nil }

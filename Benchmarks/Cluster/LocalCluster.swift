@@ -23,7 +23,9 @@ struct ClusterSettings: Sendable {
     var appendMilliseconds: Int?
     /// The maximum number of operations in one log entry. If it is `nil`, the controllers use their default.
     var batchOperations: Int?
-    /// Whether to start each controller in its own session with `setsid`, as a service manager does. With `kernel.sched_autogroup_enabled`, Linux then gives each session an equal share of the processors, however many threads it has.
+    /// Whether to start each controller in its own session with `setsid`, as a service manager does. With
+    /// `kernel.sched_autogroup_enabled`, Linux then gives each session an equal share of the processors, however many
+    /// threads it has.
     var isDetached = false
     var hasDefaultQuotas = false
 
@@ -161,7 +163,8 @@ actor LocalCluster {
 
     nonisolated var administratorFile: String { self.file("cluster/client.json") }
 
-    /// The path of the configuration file that the benchmark's clients use. This is the file of the account `bench`, which has the role `user`. Until that account has been added, it is the administrator's file.
+    /// The path of the configuration file that the benchmark's clients use. This is the file of the account `bench`,
+    /// which has the role `user`. Until that account has been added, it is the administrator's file.
     nonisolated var clientFile: String {
         access(self.file("bench.json"), F_OK) == 0 ? self.file("bench.json") : self.administratorFile
     }

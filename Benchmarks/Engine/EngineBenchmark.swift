@@ -27,7 +27,8 @@ struct EngineBenchmark {
                 Figure("engine.bounce-\(size)", unit: "ms", samples.map(\.bounce.inMilliseconds)),
                 Figure("engine.shutdown-\(size)", unit: "ms", samples.map(\.shutdown.inMilliseconds)),
                 Figure("engine.report-\(size)", unit: "ms", samples.map(\.report.inMilliseconds)),
-                // The times to start and to restart (bounce) all workers, divided by the number of manifolds. If the engine scales linearly, the results are equal for all sizes.
+                // The times to start and to restart (bounce) all workers, divided by the number of manifolds. If the
+                // engine scales linearly, the results are equal for all sizes.
                 Figure("engine.start-each-\(size)", unit: "µs", samples.map { Self.each($0.start, of: size) }),
                 Figure("engine.bounce-each-\(size)", unit: "µs", samples.map { Self.each($0.bounce, of: size) }),
             ]
@@ -81,7 +82,8 @@ struct EngineBenchmark {
 
     /// Returns the memory that an engine needs for each running manifold, in bytes.
     ///
-    /// Call this only in a new process, because a process reuses the memory of earlier engines, which would make the result too small.
+    /// Call this only in a new process, because a process reuses the memory of earlier engines, which would make the
+    /// result too small.
     static func residentBytesPerManifold(_ kind: Kind) async throws -> Int {
         let size = 10_000
         let before = try EngineMemory.residentBytes()

@@ -12,7 +12,8 @@ struct JujuCommand: AsyncParsableCommand {
         var juju: String
         /// A description of what happened. Empty if `results` already shows the outcome.
         var outcome = ""
-        /// The result of each `leaseclaimer` process that generated load in this experiment. All these processes end at the same time.
+        /// The result of each `leaseclaimer` process that generated load in this experiment. All these processes end at
+        /// the same time.
         var results: [LoadResult] = []
     }
 

@@ -1,8 +1,10 @@
 import HoldfastLoadReport
 
-/// The experiments from Juju's publications in which three units (instances of an application) compete for the lease that makes one of them the application's leader. Juju calls this lease a leadership.
+/// The experiments from Juju's publications in which three units (instances of an application) compete for the lease
+/// that makes one of them the application's leader. Juju calls this lease a leadership.
 ///
-/// Each unit has its own connection, and calls Juju's API methods. A unit claims the leadership for 5 s, and renews it 4.5 s after each grant.
+/// Each unit has its own connection, and calls Juju's API methods. A unit claims the leadership for 5 s, and renews it
+/// 4.5 s after each grant.
 enum JujuExperiment: String, Sendable, CaseIterable {
     case hundredByForty, steps, blocks
 
@@ -35,7 +37,9 @@ enum JujuExperiment: String, Sendable, CaseIterable {
         }
     }
 
-    /// Runs the experiment, and returns one result for each step of the load. Each step starts another `leaseclaimer` process, and `stepSeconds` begin to count when the clients of that process have connected. All processes run until the last step ends.
+    /// Runs the experiment, and returns one result for each step of the load. Each step starts another `leaseclaimer`
+    /// process, and `stepSeconds` begin to count when the clients of that process have connected. All processes run
+    /// until the last step ends.
     ///
     /// - Parameter divisor: the number of leases is divided by this value, to get a smaller experiment.
     func run(stepSeconds: Int, divisor: Int, on cluster: LocalCluster, _ children: ChildProcesses) async throws
@@ -43,7 +47,8 @@ enum JujuExperiment: String, Sendable, CaseIterable {
     {
         var loads: [LoadProcess] = []
         for (previous, total) in zip([0] + self.totals, self.totals) {
-            // The clients begin one after the other during the ramp-up time. Make this time a multiple of the time between renewals, so that the renewals arrive at an even rate.
+            // The clients begin one after the other during the ramp-up time. Make this time a multiple of the time
+            // between renewals, so that the renewals arrive at an even rate.
             let times = "--claim-time 5s --renewtime 4.5s --ramp-up \(stepSeconds < 30 ? "4.5s" : "18s")"
             // Use the administrator's configuration, because its account token lets every simulated Juju unit log in.
             let load = try await LoadProcess(

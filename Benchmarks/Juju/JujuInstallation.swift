@@ -102,7 +102,8 @@ struct JujuInstallation {
         try await cluster.usage().values.map { Int($0.residentBytes) / 1_000_000 }.sorted()
     }
 
-    /// Returns the fencing tokens of the leases in the first `models` models. A lease that changes its holder gets a new token, so comparing two results shows how many holders have changed.
+    /// Returns the fencing tokens of the leases in the first `models` models. A lease that changes its holder gets a
+    /// new token, so comparing two results shows how many holders have changed.
     private static func tokens(_ models: Int, _ admin: LeaseClient) async throws -> Set<UInt64> {
         var tokens: Set<UInt64> = []
         for model in 0..<models {
@@ -120,7 +121,9 @@ struct JujuInstallation {
     }
 }
 
-/// A simulated Juju unit, which is one instance of an application. The unit claims its application's lease for a minute, and renews the claim after 30 s. While another unit holds the lease, this unit waits until the lease is free.
+/// A simulated Juju unit, which is one instance of an application. The unit claims its application's lease for a
+/// minute, and renews the claim after 30 s. While another unit holds the lease, this unit waits until the lease is
+/// free.
 private struct Unit: Sendable {
     let model: String
     let application: String

@@ -10,7 +10,9 @@ struct LoadProcess: Sendable {
     private let output: String
     private let log: String
 
-    /// Starts `leaseclaimer`, which sends operations to the cluster and measures the memory and processor time of the controllers. `file` is the path of its client configuration, by default the cluster's `clientFile`. With `usesOneCore`, `leaseclaimer` runs only on the first core.
+    /// Starts `leaseclaimer`, which sends operations to the cluster and measures the memory and processor time of the
+    /// controllers. `file` is the path of its client configuration, by default the cluster's `clientFile`. With
+    /// `usesOneCore`, `leaseclaimer` runs only on the first core.
     init(
         _ arguments: [String],
         label: String = "",
@@ -24,7 +26,8 @@ struct LoadProcess: Sendable {
         self.output = cluster.file("\(name).json")
         self.log = cluster.file("\(name).log")
         let pids = await cluster.processIDs.map(String.init).joined(separator: ",")
-        // Start `leaseclaimer` in its own session, so that Linux gives it a share of the processors that does not depend on its number of threads; see `ClusterSettings.isDetached`.
+        // Start `leaseclaimer` in its own session, so that Linux gives it a share of the processors that does not
+        // depend on its number of threads; see `ClusterSettings.isDetached`.
         self.command =
             ["/usr/bin/setsid"] + (usesOneCore ? ["/usr/bin/taskset", "--cpu-list", "0"] : []) + [
                 try LocalCluster.program("leaseclaimer"), "run", "--output", self.output, "--label", label,
@@ -39,10 +42,13 @@ struct LoadProcess: Sendable {
         try await self.init(arguments.split(separator: " ").map(String.init), on: cluster, file: file, children)
     }
 
-    /// Waits until `leaseclaimer` reports that all its simulated Juju units have connected. The units then begin to claim leases.
+    /// Waits until `leaseclaimer` reports that all its simulated Juju units have connected. The units then begin to
+    /// claim leases.
     func waitForUnits() async throws { try await self.wait { self.logText.contains("the units have connected") } }
 
-    /// Ends several `leaseclaimer` processes that simulate Juju units, and returns their results. The processes are killed only after all have written their results, because closing their connections would disturb a measurement that is still running.
+    /// Ends several `leaseclaimer` processes that simulate Juju units, and returns their results. The processes are
+    /// killed only after all have written their results, because closing their connections would disturb a measurement
+    /// that is still running.
     static func finishUnits(_ loads: [LoadProcess]) async throws -> [LoadResult] {
         for load in loads { kill(load.child.id, SIGTERM) }
         for load in loads { try await load.wait { FileManager.default.fileExists(atPath: load.output) } }

@@ -21,7 +21,9 @@ struct Overload: Sendable {
             : ClusterSettings(appendMilliseconds: 20, batchOperations: 32, isDetached: true)
         settings.transport = self.transport
         return try await LocalCluster.with(self.children, settings) { cluster in
-            // With many operations in each call, processor time limits the cluster's capacity. So restrict `leaseclaimer` to one core. Otherwise it would take processor time from the controllers during the overload, and lower that capacity.
+            // With many operations in each call, processor time limits the cluster's capacity. So restrict
+            // `leaseclaimer` to one core. Otherwise it would take processor time from the controllers during the
+            // overload, and lower that capacity.
             let usesOneCore = self.bulk > 1
             let probe = try await LoadProcess(
                 self.capacityArguments,
@@ -34,7 +36,8 @@ struct Overload: Sendable {
             guard capacity > 10 else { throw BenchmarkError("the cluster granted \(capacity) operations per second") }
             let (before, during, after) = self.isQuick ? (4, 6, 5) : (10, 30, 20)
             let (light, heavy) = (Int(capacity / 2), Int(capacity * 10))
-            // Choose the number of leases so that, even at the low rate before and after the overload, each lease is extended about every seven seconds. That is long before it expires.
+            // Choose the number of leases so that, even at the low rate before and after the overload, each lease is
+            // extended about every seven seconds. That is long before it expires.
             let leases = max(Int(capacity / 2 * 0.3 * 7), 16 * self.bulk)
             let load = try await LoadProcess(
                 self.commonArguments(leases: leases) + [
@@ -46,7 +49,8 @@ struct Overload: Sendable {
                 usesOneCore: usesOneCore,
                 self.children
             )
-            // Use the administrator's configuration, because `critical` operations claim leases in the controllers' own namespace. Only agents and administrators may do that.
+            // Use the administrator's configuration, because `critical` operations claim leases in the controllers' own
+            // namespace. Only agents and administrators may do that.
             let critical = try await LoadProcess(
                 "--mix critical=1 --rate 10 --for \(before + during + after)s",
                 on: cluster,
@@ -106,7 +110,8 @@ struct OverloadResult: Sendable {
         var granted: [String: Double]
         /// Operations per second that were sent.
         var sent: Double
-        /// The worst latency of granted operations in this phase, in milliseconds. For each second, one 99th percentile is computed for claims and one for extensions. This is the highest of those percentiles.
+        /// The worst latency of granted operations in this phase, in milliseconds. For each second, one 99th percentile
+        /// is computed for claims and one for extensions. This is the highest of those percentiles.
         var p99: Double
         /// The latency of rejections, in milliseconds. A 99th percentile is computed for each second and each kind of
         /// operation. These are the median and the highest of them. `nil` if nothing was rejected.
@@ -118,7 +123,8 @@ struct OverloadResult: Sendable {
         var totalGranted: Double { self.granted.values.reduce(0, +) }
     }
 
-    /// The memory and processor time that all controllers used together, or that all `leaseclaimer` processes used together.
+    /// The memory and processor time that all controllers used together, or that all `leaseclaimer` processes used
+    /// together.
     struct Usage: Sendable {
         /// The highest memory usage during the phase.
         var bytes: Int

@@ -12,13 +12,15 @@ struct PeerBenchmark {
     let children: ChildProcesses
 
     private enum Client {
-        /// Several tasks repeatedly take and release leases with the client library. Each client has the addresses of all controllers.
+        /// Several tasks repeatedly take and release leases with the client library. Each client has the addresses of
+        /// all controllers.
         case library(tasks: Int, leases: Int)
         /// `leaseclaimer` runs with these arguments. It has 16 connections to the leader.
         case generator(String, leases: Int = 10_000, seconds: Int = 3_600)
         /// A shell loop repeats `holdfast lease run job -- true`, which takes and releases a lease each time.
         case command
-        /// One client releases a lease while a second client, which is connected to a follower, waits for that lease. The cluster is otherwise idle.
+        /// One client releases a lease while a second client, which is connected to a follower, waits for that lease.
+        /// The cluster is otherwise idle.
         case handOver
         /// 10,000 tasks watch 2,000 leases, which change 100 times a second.
         case watchers
@@ -44,7 +46,10 @@ struct PeerBenchmark {
         Work(name: "extensions", etcd: "extend:256", holdfast: .generator("--mix extend=1 --in-flight 256")),
         Work(name: "bulk", etcd: "batch128:32", holdfast: .generator("--mix extend=1 --in-flight 4096 --bulk 128")),
         Work(name: "one-claim", etcd: "claim:1", holdfast: .generator("--mix claim=1 --in-flight 1"), isLatency: true),
-        // etcd answers heartbeats from memory. Holdfast replicates them in batches, so it needs more concurrent requests for its highest rate. A session of 16 s is due for its next heartbeat after a quarter of that time, which is 4 s. So with 200,000 sessions, no heartbeat comes early as long as at most 50,000 are sent each second.
+        // etcd answers heartbeats from memory. Holdfast replicates them in batches, so it needs more concurrent
+        // requests for its highest rate. A session of 16 s is due for its next heartbeat after a quarter of that time,
+        // which is 4 s. So with 200,000 sessions, no heartbeat comes early as long as at most 50,000 are sent each
+        // second.
         Work(
             name: "heartbeats",
             etcd: "keepalive:256",
@@ -107,7 +112,8 @@ struct PeerBenchmark {
         }
     }
 
-    /// Returns how many times per second all tasks together take and release a lease. The first second is not measured, as in the benchmark of etcd.
+    /// Returns how many times per second all tasks together take and release a lease. The first second is not measured,
+    /// as in the benchmark of etcd.
     private func lockCycles(tasks: Int, leases: Int, on cluster: LocalCluster) async throws -> Double {
         let clients = try (0..<min(tasks, 16)).map { _ in try LeaseClient(.load(path: cluster.clientFile)) }
         let start = ContinuousClock.now + .seconds(1)
@@ -213,7 +219,8 @@ struct PeerBenchmark {
             guard result.lost == 0 else { throw BenchmarkError("\(result.lost) leases have expired during the run") }
             return result
         }
-        // Run for two additional seconds, because `grantedPerSecond` ignores the first and the last second. The benchmark of etcd also ignores its first second.
+        // Run for two additional seconds, because `grantedPerSecond` ignores the first and the last second. The
+        // benchmark of etcd also ignores its first second.
         guard isLatency else {
             return try await run("--for \(Self.seconds + 2)s").grantedPerSecond(of: "claim", "extend")
         }

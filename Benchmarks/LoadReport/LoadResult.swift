@@ -7,9 +7,11 @@ package import Histogram
 /// ends in the unit: `-ms`, `-s` or `-bytes`.
 package struct LoadResult: Codable, Sendable, Hashable {
     package enum Mode: String, Codable, Sendable {
-        /// Simulated programs (contenders) compete for leases with the client library. Each waits for a response before it sends its next operation.
+        /// Simulated programs (contenders) compete for leases with the client library. Each waits for a response before
+        /// it sends its next operation.
         case closed
-        /// `leaseclaimer` sends operations at a given rate, even if earlier ones have no response yet. This is called an open loop.
+        /// `leaseclaimer` sends operations at a given rate, even if earlier ones have no response yet. This is called
+        /// an open loop.
         case open
         /// The contenders behave like Juju's units (instances of an application). They use Juju's own API, and perform
         /// one operation at a time.
@@ -24,7 +26,8 @@ package struct LoadResult: Codable, Sendable, Hashable {
     /// The most important options of the run as text, by name. For example, the value of `claim-time` can be `10s`.
     package var settings: [String: String] = [:]
     package var leases = 0
-    /// The total number of contenders, which are the simulated programs that compete for the leases. 0 in the mode `open`.
+    /// The total number of contenders, which are the simulated programs that compete for the leases. 0 in the mode
+    /// `open`.
     package var contenders = 0
     package var controllers = 0
     /// The number of open connections at the end of the run.
@@ -36,7 +39,8 @@ package struct LoadResult: Codable, Sendable, Hashable {
     package var held = 0
     /// How often a holder lost its lease without revoking it.
     package var lost = 0
-    /// How often an extension was not granted before the time until which the holder could rely on its lease. The meaning depends on the mode:
+    /// How often an extension was not granted before the time until which the holder could rely on its lease. The
+    /// meaning depends on the mode:
     /// - `closed`: always 0, because the library reports such a lease as lost.
     /// - `open`: these leases are also counted in `lost`.
     /// - `juju`: the renewal was granted late, and the unit has remained the leader.
@@ -104,7 +108,9 @@ extension LoadResult {
 
     /// The latencies of all operations of one kind with the same outcome, for example of all granted claims.
     ///
-    /// The latencies are in milliseconds. They are measured from the time at which an operation should have been sent, so they include delays in `leaseclaimer` itself. In the mode `juju`, they are measured from the time at which it was really sent.
+    /// The latencies are in milliseconds. They are measured from the time at which an operation should have been sent,
+    /// so they include delays in `leaseclaimer` itself. In the mode `juju`, they are measured from the time at which it
+    /// was really sent.
     package struct Latency: Codable, Sendable, Hashable {
         package var operation: String
         package var outcome: String
@@ -139,11 +145,13 @@ extension LoadResult {
 
     /// The counters for one kind of operation, for example for all claims.
     package struct ClassCounts: Codable, Sendable, Hashable {
-        /// The number of operations that `leaseclaimer` intended to send, including those that it could not send. Calls that wait for a free lease are counted only in the mode `juju`.
+        /// The number of operations that `leaseclaimer` intended to send, including those that it could not send. Calls
+        /// that wait for a free lease are counted only in the mode `juju`.
         package var offered = 0
         /// The number of operations that were sent.
         package var started = 0
-        /// The number of operations that `leaseclaimer` dropped in the mode `open` instead of sending them, for example because too many earlier ones had no response yet.
+        /// The number of operations that `leaseclaimer` dropped in the mode `open` instead of sending them, for example
+        /// because too many earlier ones had no response yet.
         package var notSent = 0
         /// The number of successful operations. Except in the mode `juju`, a grant does not count if its lease may
         /// already have expired when the response arrives.

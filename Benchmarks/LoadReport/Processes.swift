@@ -27,7 +27,8 @@ extension LoadResult {
         package var isSelf: Bool
         package var residentMaximumBytes = 0
         package var cpuSeconds = 0.0
-        /// How long the threads of the process were ready to run but had to wait for a free core, summed over all threads.
+        /// How long the threads of the process were ready to run but had to wait for a free core, summed over all
+        /// threads.
         package var coreWaitSeconds = 0.0
         package var writtenBytes = 0
 
@@ -102,7 +103,8 @@ package struct ProcessUsage: Sendable, Hashable {
     package var privateBytes: Int
     /// The processor time in user and system mode together.
     package var cpuSeconds: Double
-    /// How long the existing threads were ready to run but had to wait for a free core, summed over all threads. 0 if the kernel does not measure this time.
+    /// How long the existing threads were ready to run but had to wait for a free core, summed over all threads. 0 if
+    /// the kernel does not measure this time.
     package var coreWaitSeconds = 0.0
     /// How much the process has written to disks. 0 for a process of another user, because Linux does not reveal it.
     package var writtenBytes: Int

@@ -56,7 +56,8 @@ extension LoadResult {
                     counts.offered, counts.started, counts.notSent, counts.granted, counts.denied, counts.rejections,
                     counts.unknown,
                 ]
-                // In the mode `closed`, show a dash in the first three columns, because the client library does not report how many operations it sends.
+                // In the mode `closed`, show a dash in the first three columns, because the client library does not
+                // report how many operations it sends.
                 return [name] + numbers.enumerated().map { self.mode == .closed && $0 < 3 ? "–" : "\($1)" }
             }
         )

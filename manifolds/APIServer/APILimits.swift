@@ -14,7 +14,9 @@ package struct APILimits: Sendable, Hashable {
     /// The maximum total size of all leases, candidacies and pins in the cluster, in bytes.
     package var stateBytes = LeaseLimits.defaultStateBytes
 
-    // The maximum number of connections of one account. This limit and the following ones apply to each account separately. Each controller counts on its own, unless a comment says "in the whole cluster". Administrators are subject only to the limits for memory and for waiting calls.
+    // The maximum number of connections of one account. This limit and the following ones apply to each account
+    // separately. Each controller counts on its own, unless a comment says "in the whole cluster". Administrators are
+    // subject only to the limits for memory and for waiting calls.
 
     package var accountConnections = 1_000
     /// The rate at which an account may send lease operations, in bytes per second, or 0 for no limit. Revokes and the
@@ -30,7 +32,9 @@ package struct APILimits: Sendable, Hashable {
 
     package init() {}
 
-    /// Lowers the maximum number of client connections to fit the process's limit of `openFiles`. File descriptors then remain for other controllers, the Raft log and the engine's socket. Also limits each account to half of the connections.
+    /// Lowers the maximum number of client connections to fit the process's limit of `openFiles`. File descriptors then
+    /// remain for other controllers, the Raft log and the engine's socket. Also limits each account to half of the
+    /// connections.
     package mutating func reserveFiles(of openFiles: Int) {
         self.server.connections = min(
             self.server.connections,

@@ -45,7 +45,8 @@ struct APIRouter: Sendable {
     /// Returns whether this controller would create a second cluster if it lost its data. May block.
     var canFoundAlone: @Sendable () -> Bool = { false }
 
-    /// Routes a request on the port for clients. Other controllers also connect to this port, unless they have been given a separate address for that (a peer address).
+    /// Routes a request on the port for clients. Other controllers also connect to this port, unless they have been
+    /// given a separate address for that (a peer address).
     func route(_ request: HTTPRequest) -> RouteDecision {
         if let route = APIRoute(path: request.path) { return self.session(route, RouteDecision.rpc) }
         if let file = DashboardFile.all[request.path] { return .respond(HTTPResponse(file)) }
@@ -178,9 +179,11 @@ extension HTTPResponse {
     }
 }
 
-/// Returns when the event loops of the API server and of Raft have each run a task, which shows that none of them hangs. The watchdog and the HTTP path `/live` use this check.
+/// Returns when the event loops of the API server and of Raft have each run a task, which shows that none of them
+/// hangs. The watchdog and the HTTP path `/live` use this check.
 ///
-/// The check also passes if Raft is stopped or has no leader, because restarting the controller would not solve those problems.
+/// The check also passes if Raft is stopped or has no leader, because restarting the controller would not solve those
+/// problems.
 package func waitForEventLoops(and raft: (any RaftService)?) async {
     for loop in MultiThreadedEventLoopGroup.singleton.makeIterator() { try? await loop.submit {}.get() }
     await raft?.ping()

@@ -30,7 +30,8 @@ package struct APIServerOptions: Sendable {
     package var monitoredLeases: @Sendable () -> [MonitoredLease] = { [] }
     /// The file in which the server saves the accounts.
     package var accountsFile: String?
-    /// Returns whether this controller would create a second cluster if it lost its data, even while the other controllers keep theirs. May block.
+    /// Returns whether this controller would create a second cluster if it lost its data, even while the other
+    /// controllers keep theirs. May block.
     package var canFoundAlone: @Sendable () -> Bool = { false }
     /// How long calls may take to finish when the server stops. After this time, their connections are closed.
     package var grace = Duration.seconds(2)

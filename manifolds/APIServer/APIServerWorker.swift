@@ -121,7 +121,9 @@ package struct APIServerWorker: Worker {
 
     /// Serves the port until the engine stops the worker.
     ///
-    /// When the worker is asked to drain or to stop, it rejects new calls. It also ends calls that wait for an event, for example until a lease is free. All other calls can still finish, but at most `APIServerOptions.grace` after the request to stop.
+    /// When the worker is asked to drain or to stop, it rejects new calls. It also ends calls that wait for an event,
+    /// for example until a lease is free. All other calls can still finish, but at most `APIServerOptions.grace` after
+    /// the request to stop.
     ///
     /// - Throws: `HTTPServerError` if the port is closed unexpectedly.
     package func run(_ context: WorkerContext) async throws {
@@ -175,14 +177,16 @@ package struct APIServerWorker: Worker {
             }
             defer { group.cancelAll() }
             for await case let end? in group {
-                // If this worker is cancelled, all tasks of the group return, in any order. The first result can then be `listenerLost` although the port is still open. So check for a drain or a cancellation first.
+                // If this worker is cancelled, all tasks of the group return, in any order. The first result can then
+                // be `listenerLost` although the port is still open. So check for a drain or a cancellation first.
                 return context.stop.isDraining || Task.isCancelled ? .requested : end
             }
             return .requested
         }
     }
 
-    /// Disconnects other controllers after a member or a certificate authority was removed, logs summaries, and releases free memory. Repeats these steps until the task is cancelled.
+    /// Disconnects other controllers after a member or a certificate authority was removed, logs summaries, and
+    /// releases free memory. Repeats these steps until the task is cancelled.
     private func maintain(_ context: WorkerContext) async throws {
         var certificates = self.services.identity.certificates.current
         var members = self.services.identity.controllers
@@ -239,7 +243,8 @@ extension SocketAddress {
 /// The API server's interface for other workers.
 struct ListeningAPIServer: APIServer {
     let address: String
-    /// The function that takes over connections of other controllers. `nil` while such connections are rejected. `APIRouter` shares this `Locked` value, and calls the function.
+    /// The function that takes over connections of other controllers. `nil` while such connections are rejected.
+    /// `APIRouter` shares this `Locked` value, and calls the function.
     let peerAcceptor: Locked<PeerAcceptor?>
     let services: APIServices
     var monitor = LeaseMonitor { [] }

@@ -88,13 +88,15 @@ final class APIServices: Sendable {
 // MARK: Using the lease manager
 
 extension APIServices {
-    /// Returns the lease manager, and waits for it if it is restarting. Does not wait if an outage has already lasted so long that clients should use another controller (`health.endsOperations`).
+    /// Returns the lease manager, and waits for it if it is restarting. Does not wait if an outage has already lasted
+    /// so long that clients should use another controller (`health.endsOperations`).
     private func leaseManager(within timeout: Duration) async throws -> any LeaseService {
         if let leases = self.leases.current { return leases }
         return try await self.leases.value(timeout: self.health.endsOperations ? .zero : timeout)
     }
 
-    /// Passes the operations of a call to the lease manager. If the lease manager is not running, waits for it to start. If the call times out first, rejects the operations.
+    /// Passes the operations of a call to the lease manager. If the lease manager is not running, waits for it to
+    /// start. If the call times out first, rejects the operations.
     func perform(_ call: LeaseCall) {
         if let leases = self.leases.current { return leases.perform(call) }
         Task(executorPreference: Engine.threads) {

@@ -5,10 +5,13 @@ import HoldfastJSON
 import HoldfastRPC
 import HoldfastResources
 
-// How the leader admits a new controller to the cluster; see `Enrolment`. All checks come before the first change, so a rejected request leaves the members unchanged.
+// How the leader admits a new controller to the cluster; see `Enrolment`. All checks come before the first change, so a
+// rejected request leaves the members unchanged.
 
 extension APIServices {
-    /// Adds a controller without data to the cluster, and returns the files that it needs to start. The new controller replaces any member with the same address. If the response is lost, the controller asks again and gets another id.
+    /// Adds a controller without data to the cluster, and returns the files that it needs to start. The new controller
+    /// replaces any member with the same address. If the response is lost, the controller asks again and gets another
+    /// id.
     func admit(_ request: Enrolment.Request) async throws(RPCFailure) -> [String: String] {
         let new = ClusterController(
             id: 1,
@@ -45,20 +48,25 @@ extension APIServices {
             throw .tryAgain("the members have changed", retryAfter: nil)
         }
         var files = try self.files(of: added, among: members)
-        // Include the current accounts. Otherwise the new controller would accept revoked account tokens until it has received the Raft log.
+        // Include the current accounts. Otherwise the new controller would accept revoked account tokens until it has
+        // received the Raft log.
         let accounts = try? JSONEncoder().encode(self.accounts.current.table)
         files["data/accounts.json"] = accounts.map { String(decoding: $0, as: UTF8.self) }
         return files
     }
 
-    /// Connects to the address in a request to join, and throws unless the process that answers is the one that sent the request. Without this check, a process on another host with a copy of a controller's settings could replace that controller.
+    /// Connects to the address in a request to join, and throws unless the process that answers is the one that sent
+    /// the request. Without this check, a process on another host with a copy of a controller's settings could replace
+    /// that controller.
     private func verifyAddress(_ request: Enrolment.Request) async throws(RPCFailure) {
         guard let process = request.process else {
             throw .refused("it runs an older release: upgrade it to \(self.version)")
         }
         let new = request.controller
         var addresses = [new.peerAddress ?? new.address]
-        // If the new controller has a different peer address than the member that it replaces, an answer from that address does not prove that it runs on the member's host. So also check the address for clients, which both share.
+        // If the new controller has a different peer address than the member that it replaces, an answer from that
+        // address does not prove that it runs on the member's host. So also check the address for clients, which both
+        // share.
         if self.identity.controllers.contains(where: {
             $0.id == request.replacedID && $0.peerAddress != new.peerAddress
         }) {
@@ -74,7 +82,8 @@ extension APIServices {
         }
     }
 
-    /// Throws if another member already uses an address of the new controller, or if the new controller's files cannot be created.
+    /// Throws if another member already uses an address of the new controller, or if the new controller's files cannot
+    /// be created.
     private func checkNewMember(_ new: ClusterController, replacing id: UInt64?)
         throws(RPCFailure)
     {
@@ -88,7 +97,8 @@ extension APIServices {
         }
     }
 
-    /// Returns the contents of the files that a new controller needs. The keys are paths relative to the controller's directory.
+    /// Returns the contents of the files that a new controller needs. The keys are paths relative to the controller's
+    /// directory.
     private func files(of new: ClusterController, among members: Members)
         throws(RPCFailure) -> [String: String]
     {

@@ -4,7 +4,8 @@ import HoldfastLeases
 import HoldfastUtilities
 import Logging
 
-/// Stores this controller's latest identity, including the certificate for new connections. The identity stays available here while the worker `identity` is not running. Thread-safe.
+/// Stores this controller's latest identity, including the certificate for new connections. The identity stays
+/// available here while the worker `identity` is not running. Thread-safe.
 final class CurrentIdentity: Sendable {
     private let source: Deferred<ControllerIdentity>
     private let newest: Locked<ControllerIdentity>
@@ -24,7 +25,8 @@ final class CurrentIdentity: Sendable {
 
     var value: ControllerIdentity { self.newest.withLock { $0 } }
 
-    /// The largest controller id that the cluster has used. When it grows, clients can tell that a controller was added. Cheap to read.
+    /// The largest controller id that the cluster has used. When it grows, clients can tell that a controller was
+    /// added. Cheap to read.
     var lastID: UInt64? { self.newest.withLock { $0.members }.current.lastID }
 
     /// Receives new identities until the task is cancelled, and passes their accounts to `accounts`.

@@ -38,14 +38,16 @@ package struct EnrolmentHandler: RPCHandler {
     }
 
     package func route(_ request: HTTPRequest, as identity: ControllerIdentity) -> RouteDecision {
-        // A member of a cluster accepts only callers that have the cluster's secret. A controller without data (`admit` is `nil`) must also answer the leader, so it accepts any certificate that TLS has verified.
+        // A member of a cluster accepts only callers that have the cluster's secret. A controller without data (`admit`
+        // is `nil`) must also answer the leader, so it accepts any certificate that TLS has verified.
         guard let certificate = request.peerCertificate,
             self.admit == nil || ClusterSecret.isProved(by: certificate, to: identity)
         else {
             return .respond(HTTPResponse(.forbidden, "this path needs the cluster's secret"))
         }
         return .rpc { connection in
-            // Close the connection after a while, so that a caller cannot keep using it after the certificate authority was replaced.
+            // Close the connection after a while, so that a caller cannot keep using it after the certificate authority
+            // was replaced.
             connection.eventLoop.scheduleTask(in: .seconds(15)) { connection.close("the enrolment has taken too long") }
             return self
         }
@@ -90,7 +92,8 @@ extension Enrolment.Method {
             version: 1,
             method: self.rawValue,
             params: parameters,
-            // Allow more time for `admit`, because the leader must call the new controller back and commit two log entries.
+            // Allow more time for `admit`, because the leader must call the new controller back and commit two log
+            // entries.
             timeout: Self.timeout * (self == .admit ? 3 : 1)
         ).decoded()
     }

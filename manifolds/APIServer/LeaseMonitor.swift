@@ -7,7 +7,8 @@ import HoldfastUtilities
 /// Reads the state of the leases in the setting `monitored-leases`, for their metrics and alarms. Thread-safe.
 final class LeaseMonitor: Sendable {
     private let settings: @Sendable () -> [MonitoredLease]
-    /// When the current holder of each monitored lease acquired it, by fencing token. If the lease history no longer contains that date, the value is the time at which this monitor first saw the holder.
+    /// When the current holder of each monitored lease acquired it, by fencing token. If the lease history no longer
+    /// contains that date, the value is the time at which this monitor first saw the holder.
     private let starts = Locked<[FencingToken: Date]>([:])
 
     init(settings: @escaping @Sendable () -> [MonitoredLease]) { self.settings = settings }

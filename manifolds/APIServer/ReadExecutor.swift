@@ -14,11 +14,13 @@ final class ReadExecutor: TaskExecutor {
     static let shortThreads = NIOThreadPool.started(threads: 1)
     /// The executor for short work that belongs to no account.
     static let short = ReadExecutor(charging: nil, on: shortThreads)
-    /// The fixed cost of each large read (scan). It is in bytes, because the account's rate limit measures all work in bytes.
+    /// The fixed cost of each large read (scan). It is in bytes, because the account's rate limit measures all work in
+    /// bytes.
     static let startBytes = 32 << 10
     /// How many bytes one second of processor time counts as, for the account's rate limit.
     private static let bytesPerSecond = 64_000_000.0
-    /// The longest pause between two jobs while the account exceeds its rate limit. The pause must be short, because even a cancelled call has to run one more job before it can end.
+    /// The longest pause between two jobs while the account exceeds its rate limit. The pause must be short, because
+    /// even a cancelled call has to run one more job before it can end.
     private static let longestPause = Duration.milliseconds(250)
     private static let scanThreads = NIOThreadPool.started(threads: System.coreCount / 4)
 

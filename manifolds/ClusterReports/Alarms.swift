@@ -48,7 +48,8 @@ extension ClusterView {
         // With only two clocks, there is no majority, so assume that this controller's clock is correct.
         let median = offsets.count > 2 ? offsets[offsets.count / 2] : 0
         var alarms = self.clusterAlarms
-        // Raise alarms about leases only while there is a leader. Otherwise this controller's copy of the leases may be outdated.
+        // Raise alarms about leases only while there is a leader. Otherwise this controller's copy of the leases may be
+        // outdated.
         if self.report(of: self.id)?.leader != nil { alarms += self.monitoredLeases.compactMap(self.alarm) }
         for controller in self.controllers {
             let report = self.report(of: controller)
@@ -203,7 +204,8 @@ extension ClusterView {
                 )
             )
         }
-        // Compare the digests (hashes of the lease state) only among controllers that run the same release, because other releases may encode the same state differently.
+        // Compare the digests (hashes of the lease state) only among controllers that run the same release, because
+        // other releases may encode the same state differently.
         let digests = self.controllers.compactMap { self.report(of: $0) }
             .filter { $0.version == report.version && $0.digest?.index == report.digest?.index }.map(\.digest)
         // Raise the alarm for this controller unless a majority of the compared controllers has the same digest.
@@ -295,7 +297,8 @@ extension Alarm {
                     "Resume it on that controller's page, or run 'holdfast engine resume \(problem.worker) --controller \(id)'."
                 )
             case .ready:
-                // The worker was ready when the report was made. But the report can be seconds old, so the text mentions only the past failures.
+                // The worker was ready when the report was made. But the report can be seconds old, so the text
+                // mentions only the past failures.
                 ("has failed several times", "This alarm ends when it has worked for a minute or two.")
             default: ("fails", "Remove the cause of its error. It restarts by itself.")
             }

@@ -48,7 +48,8 @@ struct ClusterReportsWorker: Worker, ClusterReports {
         var report: ControllerReport
         /// The sender's uptime.
         var now: Uptime
-        /// True until the sender has received the cluster's recent activity from another controller. While this is true, the receiver fills in `history` in its reply.
+        /// True until the sender has received the cluster's recent activity from another controller. While this is
+        /// true, the receiver fills in `history` in its reply.
         var needsHistory: Bool
         var history: History?
     }
@@ -62,7 +63,8 @@ struct ClusterReportsWorker: Worker, ClusterReports {
     let measure: @Sendable () -> (ControllerReport, [MonitoredLease.Status])
     /// The latest state of the whole cluster. `nil` before the first report, and after the worker has stopped.
     private let view = Watched<ClusterView?>.make(nil)
-    /// The messages from other controllers that `update` has not handled yet. They are stored undecoded, because they arrive on Raft's event loop, which must not be delayed.
+    /// The messages from other controllers that `update` has not handled yet. They are stored undecoded, because they
+    /// arrive on Raft's event loop, which must not be delayed.
     private let inbox = Locked<[(bytes: [UInt8], sender: UInt64, date: Date, time: Uptime)]>([])
 
     init(

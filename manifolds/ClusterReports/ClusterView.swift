@@ -30,7 +30,8 @@ struct History: Sendable, Codable, Equatable {
         }
     }
 
-    /// Returns a history from another controller, with its times converted to this controller's clock. Each controller measures time from the boot of its own machine. Returns `nil` if the history is invalid.
+    /// Returns a history from another controller, with its times converted to this controller's clock. Each controller
+    /// measures time from the boot of its own machine. Returns `nil` if the history is invalid.
     func converted(from theirs: Uptime, to now: Uptime) -> History? {
         let range = Duration.seconds(-1e10)...Duration.seconds(1e10)
         guard ([theirs, self.currentStart] + self.leaders.map(\.time)).allSatisfy(range.contains),
@@ -101,7 +102,8 @@ struct ClusterView: Sendable {
         }
     }
 
-    /// The ids of the controllers that could take over the leadership: the followers whose reports show that they are healthy. If there are none, returns the controllers without a recent report, whose health is unknown.
+    /// The ids of the controllers that could take over the leadership: the followers whose reports show that they are
+    /// healthy. If there are none, returns the controllers without a recent report, whose health is unknown.
     var possibleLeaders: [UInt64] {
         let able = self.controllers.filter { self.report(of: $0)?.couldLead == true }
         return (able.isEmpty ? self.controllers.filter { self.report(of: $0) == nil } : able).map(\.id)
@@ -113,7 +115,9 @@ struct ClusterView: Sendable {
         (self.report(of: id)?.links ?? []).filter { link in
             guard !link.connected else { return false }
             guard id == self.id else { return self.report(of: link.id)?.link(to: id)?.connected == false }
-            // The link counts as broken only if a third controller still reaches the other end. Ignore reports from just after the disconnection: if the other end has stopped, the third controller may not have noticed yet.
+            // The link counts as broken only if a third controller still reaches the other end. Ignore reports from
+            // just after the disconnection: if the other end has stopped, the third controller may not have noticed
+            // yet.
             let earliest = self.controllers.first { $0.id == link.id }?.lastConnected.map { $0 + Self.silence } ?? .zero
             return self.controllers.contains {
                 $0.lastHeard > earliest && self.report(of: $0)?.link(to: link.id)?.connected == true
@@ -142,7 +146,8 @@ struct ClusterView: Sendable {
         }
     }
 
-    /// Explains to operators why this controller may lack a connection to a running member. `nil` if it is connected to all of them.
+    /// Explains to operators why this controller may lack a connection to a running member. `nil` if it is connected to
+    /// all of them.
     var linkProblem: String? {
         let hasReports = self.controllers.contains { $0.id != self.id && $0.report?.links != nil }
         // The only voter of a cluster can be the leader without receiving reports from other controllers.
@@ -166,7 +171,8 @@ struct ClusterView: Sendable {
     /// - Parameter date: this controller's wall clock when the report arrived, in seconds since 1970.
     mutating func receive(_ report: ControllerReport, from id: UInt64, date: Double, now: Uptime) {
         guard let index = self.controllers.firstIndex(where: { $0.id == id }) else { return }
-        // Add the operations since the previous report to the current period. Skip this if the previous report is more than a period old, because the operations could then belong to earlier periods.
+        // Add the operations since the previous report to the current period. Skip this if the previous report is more
+        // than a period old, because the operations could then belong to earlier periods.
         if let previous = self.controllers[index].report, now - self.controllers[index].lastHeard <= History.period {
             // The totals begin again at zero when a worker restarts.
             let new = report.totals.combined(with: previous.totals) { $0 >= $1 ? $0 - $1 : $0 }

@@ -59,21 +59,24 @@ struct ControllerReport: Sendable, Codable, Equatable {
         (self.health, self.digest) = (raft.status.health.rawValue, raft.digest)
     }
 
-    /// Adds the controller's health to the report. Call this after adding Raft's statistics, because an outage overrides their value of `isCaughtUp`.
+    /// Adds the controller's health to the report. Call this after adding Raft's statistics, because an outage
+    /// overrides their value of `isCaughtUp`.
     mutating func add(_ health: ControllerHealth) {
         self.problem = health.problem
         self.outages = health.outages.map(\.worker.rawValue)
         if !health.outages.isEmpty { self.isCaughtUp = false }
     }
 
-    /// Whether this controller could take over the leadership. It must be a follower that has caught up, and none of the workers that a leader needs may be parked or backing off.
+    /// Whether this controller could take over the leadership. It must be a follower that has caught up, and none of
+    /// the workers that a leader needs may be parked or backing off.
     var couldLead: Bool {
         let needed = EssentialWorker.allCases.filter(\.isLeaderDuty).map(\.rawValue) + ["leader-flag"]
         return self.role == "follower" && self.isCaughtUp == true
             && !self.problems.contains { needed.contains($0.worker) && [.parked, .backingOff].contains($0.state) }
     }
 
-    /// Records the workers that are parked or failing. Workers that wait for an input are left out, because that is normal: on a follower, the leader's workers always wait.
+    /// Records the workers that are parked or failing. Workers that wait for an input are left out, because that is
+    /// normal: on a follower, the leader's workers always wait.
     mutating func add(_ engine: EngineReport) {
         let failing = engine.manifolds.filter {
             [.parked, .backingOff].contains($0.state) || $0.attempt > 2 && $0.state != .waiting
@@ -92,7 +95,8 @@ struct Activity: Sendable, Codable, Equatable {
     var rejectedClaims = 0.0
     var rejectedExtensions = 0.0
     var rejectedCritical = 0.0
-    /// The number of calls that the API server began more than a second late; see `APIStatistics.delayedCalls`. Release 0.7 does not send it, and `nil` counts as 0.
+    /// The number of calls that the API server began more than a second late; see `APIStatistics.delayedCalls`. Release
+    /// 0.7 does not send it, and `nil` counts as 0.
     var delayedCalls: Double?
     /// The number of claim calls in each bucket of `Distribution.callSeconds`. Missing elements are 0.
     var latencies: [Double] = []

@@ -7,7 +7,9 @@ import HoldfastResources
 extension Manifold {
     /// Provides the controller's data directory, and locks it so that no second controller can use it.
     ///
-    /// The worker waits while the directory is missing, is not writable, or is in use, because its file system may not be mounted yet, or the previous controller may still be stopping. If the Raft log is a copy, which may lack votes and entries, the engine shuts down; see `LogOrigin`.
+    /// The worker waits while the directory is missing, is not writable, or is in use, because its file system may not
+    /// be mounted yet, or the previous controller may still be stopping. If the Raft log is a copy, which may lack
+    /// votes and entries, the engine shuts down; see `LogOrigin`.
     ///
     /// - Parameter path: an absolute path.
     package static func dataDirectory(path: String) -> Manifold {
@@ -51,7 +53,8 @@ final class DirectoryLock: Sendable {
     ///
     /// Also writes the id of this process to the file `lock`. A second controller shows this id in its error message.
     init(directory: String) throws(DataDirectoryError) {
-        // A directory without `identity` may be a mount point whose file system is not mounted yet. Do not create the lock there, because it would not protect the file system that is mounted later.
+        // A directory without `identity` may be a mount point whose file system is not mounted yet. Do not create the
+        // lock there, because it would not protect the file system that is mounted later.
         if access("\(directory)/identity", F_OK) != 0, errno != EACCES {
             throw DataDirectoryError(
                 description:

@@ -63,7 +63,8 @@ struct HealthWarnings {
     }
 }
 
-/// Decides when to log how many operations an overload has rejected: when the overload begins, then every minute, and finally after ten seconds without rejections.
+/// Decides when to log how many operations an overload has rejected: when the overload begins, then every minute, and
+/// finally after ten seconds without rejections.
 struct OverloadReports {
     private struct Overload {
         var start: Uptime

@@ -7,7 +7,9 @@ import HoldfastUtilities
 import Logging
 
 extension Manifold {
-    /// Checks the essential workers, the disk, the certificate and the load every second, and logs an event if an operator has to act. If this controller is the leader and a worker that a leader needs stays down, transfers the leadership to another controller.
+    /// Checks the essential workers, the disk, the certificate and the load every second, and logs an event if an
+    /// operator has to act. If this controller is the leader and a worker that a leader needs stays down, transfers the
+    /// leadership to another controller.
     ///
     /// The worker has no required input, so it can report the outage of any other worker.
     package static func healthMonitor(
@@ -100,7 +102,8 @@ struct HealthMonitorWorker: Worker {
     /// continues to serve in the meantime.
     private func handOver() async {
         let followers = self.clusterReports.current?.possibleLeaders
-        // If no follower is fit to lead, keep the leadership, because a new leader would only transfer it again. If the worker `cluster-reports` is not running, `followers` is `nil`, and Raft chooses the new leader.
+        // If no follower is fit to lead, keep the leadership, because a new leader would only transfer it again. If the
+        // worker `cluster-reports` is not running, `followers` is `nil`, and Raft chooses the new leader.
         guard followers != [] else { return }
         try? await self.raft.current?.administration?.transferLeadership(to: followers?.randomElement())
     }

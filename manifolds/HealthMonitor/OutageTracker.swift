@@ -15,7 +15,8 @@ struct OutageTracker {
 
     private var downSince: [Key: Uptime] = [:]
 
-    /// Records which workers are down now, and returns those that have been down without interruption for at least `longestRestart`.
+    /// Records which workers are down now, and returns those that have been down without interruption for at least
+    /// `longestRestart`.
     mutating func lasting(among down: [WorkerOutage], now: Uptime) -> [WorkerOutage] {
         let previous = exchange(&self.downSince, with: [:])
         return down.filter { outage in

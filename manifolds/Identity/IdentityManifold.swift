@@ -7,9 +7,13 @@ import HoldfastUtilities
 import Logging
 
 extension Manifold {
-    /// Provides this controller's identity: its certificate, the list of all controllers in the cluster, and the accounts of the first administrators. Renews the certificate, and reloads the certificate files when they change.
+    /// Provides this controller's identity: its certificate, the list of all controllers in the cluster, and the
+    /// accounts of the first administrators. Renews the certificate, and reloads the certificate files when they
+    /// change.
     ///
-    /// At its first start, the worker retries while a file cannot be read. It also retries while a certificate is not valid at the current time, because the clock can be wrong after a boot. Any other problem with the files shuts down the engine. If the worker restarts later and finds a problem, it keeps the previous identity.
+    /// At its first start, the worker retries while a file cannot be read. It also retries while a certificate is not
+    /// valid at the current time, because the clock can be wrong after a boot. Any other problem with the files shuts
+    /// down the engine. If the worker restarts later and finds a problem, it keeps the previous identity.
     package static func identity(last: LastIdentity, tls: @escaping @Sendable () -> TLSSettings) -> Manifold {
         Manifold(.identity, needs: .dataDirectory) { directory in
             let identity = try last.load(from: directory)
@@ -34,7 +38,8 @@ extension Manifold {
     }
 }
 
-/// Keeps the last valid identity across restarts of the worker `identity`. Create only one instance per controller process.
+/// Keeps the last valid identity across restarts of the worker `identity`. Create only one instance per controller
+/// process.
 package final class LastIdentity: Sendable {
     private let identity = Locked<ControllerIdentity?>(nil)
 
@@ -72,7 +77,8 @@ struct IdentityWorker: Worker {
         }
     }
 
-    /// Writes the `StartHistory`, which records the latest start of each controller, to the disk whenever it changes. Throws if this controller must stop, for example because it was removed, or its disk is an old copy.
+    /// Writes the `StartHistory`, which records the latest start of each controller, to the disk whenever it changes.
+    /// Throws if this controller must stop, for example because it was removed, or its disk is an old copy.
     private func saveStarts(_ logger: Logger) async throws {
         guard let starts = self.identity.starts else { return }
         defer { try? starts.save() }

@@ -31,7 +31,8 @@ struct LeaderFlagWorker: Worker {
 
     private func watch(_ context: WorkerContext) async throws {
         var isReady = false
-        // Wait on purpose, without a deadline for becoming ready, because it is normal for a follower to stay in this state.
+        // Wait on purpose, without a deadline for becoming ready, because it is normal for a follower to stay in this
+        // state.
         context.waits(for: "this controller to become the leader", onPurpose: true)
         for await status in self.raft.statusChanges() {
             let isServing = status.role == .leader && status.isServing

@@ -8,7 +8,8 @@ struct ChangeHistory: Sendable {
     private struct Model {
         var changes: Deque<LeaseChange> = []
         var weight = 0
-        /// The position after the last change that was dropped to make space. A watch from an earlier position has missed changes.
+        /// The position after the last change that was dropped to make space. A watch from an earlier position has
+        /// missed changes.
         var start = WatchCursor(index: 0, offset: 0)
         var largestCount = 0
 
@@ -76,7 +77,8 @@ struct ChangeHistory: Sendable {
         return (entry.events, gap)
     }
 
-    /// Drops the oldest changes of the models with the most changes, until the history is below its limit. Each model may keep an equal share of the limit, plus a part of the shares that other models do not use.
+    /// Drops the oldest changes of the models with the most changes, until the history is below its limit. Each model
+    /// may keep an equal share of the limit, plus a part of the shares that other models do not use.
     private mutating func makeSpace() {
         var free = self.limit - self.limit / 16
         let names = self.models.sorted { $0.value.weight < $1.value.weight }.map(\.key)
@@ -86,7 +88,8 @@ struct ChangeHistory: Sendable {
                 (model.start, model.weight) = (oldest.cursor, model.weight - oldest.weight)
                 (self.count, self.weight) = (self.count - 1, self.weight - oldest.weight)
             }
-            // Copy the changes into a new deque if they have shrunk by half, because a deque never frees its unused capacity.
+            // Copy the changes into a new deque if they have shrunk by half, because a deque never frees its unused
+            // capacity.
             if model.changes.count < model.largestCount / 2 {
                 (model.changes, model.largestCount) = (Deque(Array(model.changes)), model.changes.count)
             }

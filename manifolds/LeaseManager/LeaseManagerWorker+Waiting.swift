@@ -31,7 +31,8 @@ extension LeaseManagerWorker {
             )
         else { return }
         self.eventRequests.add(1, ordering: .sequentiallyConsistent)
-        // If the local replica shows the lease as free, or the condition as met, confirm that with the leader, because the replica may be out of date. Otherwise, a later lease event wakes the client.
+        // If the local replica shows the lease as free, or the condition as met, confirm that with the leader, because
+        // the replica may be out of date. Otherwise, a later lease event wakes the client.
         let current = self.raft.current?.read { $0.lease(key) }
         if current.map({ condition.isMet(by: $0, of: key) }) ?? true { self.askLeaderWhetherFree(key, for: number) }
     }
@@ -54,7 +55,9 @@ extension LeaseManagerWorker {
     func followEvents(of raft: any RaftService) async {
         // Subscribe before the first lookup, so that no event is missed.
         let events = raft.events { entry in
-            // If no client waits or watches, store a small number of changes right here, which is cheaper than waking the loop below. Compare the atomic counters instead of asking `waiters` and `watchers`, because their locks can be held for a long time.
+            // If no client waits or watches, store a small number of changes right here, which is cheaper than waking
+            // the loop below. Compare the atomic counters instead of asking `waiters` and `watchers`, because their
+            // locks can be held for a long time.
             let isQuiet =
                 self.eventRequests.load(ordering: .sequentiallyConsistent)
                 == self.quietRequests.load(ordering: .sequentiallyConsistent)
@@ -73,7 +76,8 @@ extension LeaseManagerWorker {
         }
     }
 
-    /// Returns the keys of the leases that the events have changed. For a revoked lease, also returns the key of its holder's session, because revoking a lease can change the version of that session.
+    /// Returns the keys of the leases that the events have changed. For a revoked lease, also returns the key of its
+    /// holder's session, because revoking a lease can change the version of that session.
     private static func keys(changedBy events: [LeaseEvent]) -> Set<LeaseKey> {
         var keys = Set(events.map(\.key))
         for case .revoked(let key, let holder, _) in events {
@@ -83,7 +87,8 @@ extension LeaseManagerWorker {
         return keys
     }
 
-    /// Looks up leases in the local replica, and wakes the waiting clients whose lease is now free or meets their condition.
+    /// Looks up leases in the local replica, and wakes the waiting clients whose lease is now free or meets their
+    /// condition.
     func wakeWaiters(of keys: [LeaseKey], from raft: any RaftService) {
         for start in stride(from: 0, to: keys.count, by: Self.lookupLimit) {
             let some = keys[start..<min(start + Self.lookupLimit, keys.count)]
@@ -97,7 +102,8 @@ extension LeaseManagerWorker {
         let deadline = self.now + min(max(timeout, .zero), Outbox.longestTimeout)
         var query = query
         if let after = query.after, try await self.isFromAnotherCluster(after, timeout: max(timeout, .seconds(1))) {
-            // The cursor comes from another cluster. Watch from position zero instead, so that the answer tells the client that it has missed changes.
+            // The cursor comes from another cluster. Watch from position zero instead, so that the answer tells the
+            // client that it has missed changes.
             query.after = WatchCursor(index: 0, offset: 0)
         }
         while true {
@@ -113,13 +119,16 @@ extension LeaseManagerWorker {
         }
     }
 
-    /// Whether a cursor lies beyond the end of this cluster's log, and so must come from another cluster. If the local replica has not reached the cursor, catches up with the leader before deciding.
+    /// Whether a cursor lies beyond the end of this cluster's log, and so must come from another cluster. If the local
+    /// replica has not reached the cursor, catches up with the leader before deciding.
     private func isFromAnotherCluster(_ cursor: WatchCursor, timeout: Duration) async throws -> Bool {
         if let reached = self.raft.current?.status.cursor, cursor <= reached { return false }
         let raft = try await self.currentReplica(timeout: timeout)
         let base = raft.read { $0.cursorBase }
         guard cursor.index > base else { return false }
-        // Use `whenApplied`, because `raft.status` can still be older than the read that has just completed. The comparison with `raft.status` covers a stopped Raft worker, which always answers false, but whose status is final.
+        // Use `whenApplied`, because `raft.status` can still be older than the read that has just completed. The
+        // comparison with `raft.status` covers a stopped Raft worker, which always answers false, but whose status is
+        // final.
         return await withCheckedContinuation { continuation in
             raft.whenApplied(cursor.index - base - 1, deadline: self.now) {
                 continuation.resume(returning: !$0 && cursor > raft.status.cursor)
@@ -127,7 +136,8 @@ extension LeaseManagerWorker {
         }
     }
 
-    /// Returns the next stored changes that match the query, or waits for a change until the deadline. If the answer has no changes, the caller continues from the answer's cursor.
+    /// Returns the next stored changes that match the query, or waits for a change until the deadline. If the answer
+    /// has no changes, the caller continues from the answer's cursor.
     private func nextAnswer(_ query: WatchQuery, deadline: Uptime) async throws -> WatchAnswer {
         self.eventRequests.add(1, ordering: .sequentiallyConsistent)
         let answer = FirstResult<WatchAnswer>()

@@ -67,7 +67,8 @@ final class LeaseWaiters: Sendable {
         return number
     }
 
-    /// Wakes the clients whose wait is over according to the given states of their leases. A `lease` of `nil` means that the lease is free.
+    /// Wakes the clients whose wait is over according to the given states of their leases. A `lease` of `nil` means
+    /// that the lease is free.
     ///
     /// - Parameter numbers: the clients that may be woken. For clients that began to wait later, the lookup may be too
     ///   old.
@@ -95,7 +96,9 @@ final class LeaseWaiters: Sendable {
 
     func removeAbandoned() { self.change { $0.queue.removeAbandoned() } }
 
-    /// If a controller has joined the cluster since the last call, makes all waits with a condition time out. Lease holders and standbys use such waits, and make few other calls. The early response lets them learn the new controller's address in time.
+    /// If a controller has joined the cluster since the last call, makes all waits with a condition time out. Lease
+    /// holders and standbys use such waits, and make few other calls. The early response lets them learn the new
+    /// controller's address in time.
     func update(lastMemberID id: UInt64) {
         self.change { state in
             let previous = state.lastMemberID ?? id

@@ -88,7 +88,8 @@ final class LeaseWatchers: Sendable {
         return id
     }
 
-    /// Ends a watch that has timed out or was cancelled before any change. The watch receives an answer with only the current cursor.
+    /// Ends a watch that has timed out or was cancelled before any change. The watch receives an answer with only the
+    /// current cursor.
     func end(_ id: UInt64) {
         let (watch, end) = self.state.withLock { state in
             let watch = state.watches.removeValue(forKey: id)

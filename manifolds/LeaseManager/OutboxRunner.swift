@@ -7,7 +7,8 @@ import HoldfastUtilities
 import NIOCore
 import NIOPosix
 
-/// Runs the `Outbox`, which queues and retries this controller's operations. Adds a lock and a timer to it, and sends the operations to the leader. Thread-safe.
+/// Runs the `Outbox`, which queues and retries this controller's operations. Adds a lock and a timer to it, and sends
+/// the operations to the leader. Thread-safe.
 ///
 /// It has no task of its own. The thread that adds a call or delivers outcomes also performs the next step.
 final class OutboxRunner: Sendable {
@@ -21,7 +22,8 @@ final class OutboxRunner: Sendable {
     private let transport: Deferred<any LeaseTransport>
     private let raft: Deferred<any RaftService>
     private let clock: any UptimeClock
-    /// The calls that are not in the outbox yet, for each event loop. An event loop adds its calls together, after it has handled its pending events.
+    /// The calls that are not in the outbox yet, for each event loop. An event loop adds its calls together, after it
+    /// has handled its pending events.
     private let incoming = Locked<[ObjectIdentifier: [LeaseCall]]>([:])
     private let timer: SoonestTimer
     private let state = Locked(State())

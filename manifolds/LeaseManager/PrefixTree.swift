@@ -1,4 +1,6 @@
-/// Stores the watches of one model and namespace in a radix tree, by the prefix of the lease names that they watch. The time to find the watches for a lease then depends on the length of the lease's name, and not on the number of watches.
+/// Stores the watches of one model and namespace in a radix tree, by the prefix of the lease names that they watch. The
+/// time to find the watches for a lease then depends on the length of the lease's name, and not on the number of
+/// watches.
 struct PrefixTree: Sendable {
     /// The bytes between the parent and this node.
     private var label: ArraySlice<UInt8> = []
@@ -29,7 +31,8 @@ struct PrefixTree: Sendable {
         self.children[index].insert(id, prefix: prefix.dropFirst(common))
     }
 
-    /// Calls `change` once for each stored prefix of `text`, with the ids of the watches for that prefix. Then removes the nodes that are no longer needed.
+    /// Calls `change` once for each stored prefix of `text`, with the ids of the watches for that prefix. Then removes
+    /// the nodes that are no longer needed.
     mutating func update(along text: ArraySlice<UInt8>, _ change: (inout Set<UInt64>) -> Void) {
         if !self.ids.isEmpty { change(&self.ids) }
         guard let index = self.child(for: text), text.starts(with: self.children[index].label) else { return }

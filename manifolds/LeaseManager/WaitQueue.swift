@@ -118,7 +118,8 @@ struct WaitQueue: Sendable {
 
     // MARK: Waking
 
-    /// Wakes the clients that wait for the lease `key`, if the lease is free or meets their condition. `lease` is `nil` if the lease is free. Only clients whose number is in `numbers` are woken.
+    /// Wakes the clients that wait for the lease `key`, if the lease is free or meets their condition. `lease` is `nil`
+    /// if the lease is free. Only clients whose number is in `numbers` are woken.
     mutating func wake(_ key: LeaseKey, heldAs lease: Lease?, numbers: ClosedRange<UInt64> = 0...UInt64.max)
         -> [Delivery]
     {
@@ -154,7 +155,8 @@ struct WaitQueue: Sendable {
         return deliveries
     }
 
-    /// Removes the clients that wait with a condition, such as a change of the holder, as if their deadline had passed. Clients that wait only for a free lease remain.
+    /// Removes the clients that wait with a condition, such as a change of the holder, as if their deadline had passed.
+    /// Clients that wait only for a free lease remain.
     mutating func expireConditionalWaits() -> [Delivery] {
         let waits = self.queues.flatMap { key, queue in
             queue.waiters.filter { $0.condition != .free }.map { (key: key, number: $0.number) }
@@ -171,7 +173,9 @@ struct WaitQueue: Sendable {
 
     /// Removes clients that have disconnected.
     ///
-    /// Each call checks one lease after another, until it has checked at least `limit` clients. The next call continues with the remaining leases. A new pass over all leases begins only if some waiter's cancellation token is cancelled.
+    /// Each call checks one lease after another, until it has checked at least `limit` clients. The next call continues
+    /// with the remaining leases. A new pass over all leases begins only if some waiter's cancellation token is
+    /// cancelled.
     mutating func removeAbandoned(limit: Int = 16_384) -> [Delivery] {
         if !self.isSearching, self.tokens.values.contains(where: \.token.isCancelled) {
             self.uncheckedKeys = self.keys

@@ -50,7 +50,8 @@ final class OperationHubWorker: Worker, OperationHub {
         let (result, replies, deadline) = self.state.withLock { state in
             let result = body(&state)
             self.length.store(state.queue.count, ordering: .releasing)
-            // If no Raft worker is attached as the consumer, operations have expired only because Raft is not running. Report `tryAgain` in that case, because another attempt may succeed.
+            // If no Raft worker is attached as the consumer, operations have expired only because Raft is not running.
+            // Report `tryAgain` in that case, because another attempt may succeed.
             let replies = state.queue.takeReplies(expired: state.consumer == nil ? .tryAgain : .deadlineExceeded)
             return (result, replies, state.queue.nextExpiry)
         }

@@ -39,7 +39,8 @@ struct PeerLinksWorker: ReportingWorker {
         await self.links.close()
     }
 
-    /// Reconnects to all other controllers whenever a certificate authority is no longer trusted. Existing connections may use certificates of that authority, which may have been stolen.
+    /// Reconnects to all other controllers whenever a certificate authority is no longer trusted. Existing connections
+    /// may use certificates of that authority, which may have been stolen.
     private func followAuthorities(_ context: WorkerContext) async throws {
         var last = self.certificates.current
         while true {

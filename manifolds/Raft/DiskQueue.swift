@@ -89,7 +89,8 @@ final class DiskQueue {
         if !isJoined { self.enqueue(.write([write], upTo: ticket)) }
     }
 
-    /// Reads the log entries or the snapshot that an outgoing message still lacks. The read runs after all queued writes.
+    /// Reads the log entries or the snapshot that an outgoing message still lacks. The read runs after all queued
+    /// writes.
     func loadData(of message: Message, for peer: ServerID) { self.enqueue(.load(message, for: peer)) }
 
     /// Calls `body` on any thread when the write in progress has ended. Does not wait for queued writes.

@@ -13,7 +13,8 @@ final class LeaseReplica: Sendable {
     private let milliseconds = Atomic<UInt64>(0)
     /// The current `AccountTable.version`, which can be read without the lock.
     let accountsVersion = Atomic<UInt64>(0)
-    /// The number that is added to the log index in each watch cursor; see `LeaseState.cursorBase`. Only a snapshot can change it.
+    /// The number that is added to the log index in each watch cursor; see `LeaseState.cursorBase`. Only a snapshot can
+    /// change it.
     private let base = Atomic<UInt64>(0)
     var cursorBase: UInt64 { self.base.load(ordering: .acquiring) }
     /// The longest time that it took to apply one log entry since `beginMeasuring` was called, in nanoseconds. -1 if
@@ -82,7 +83,8 @@ struct LeaseMachine: ReplicatedStateMachine {
         var timeBefore: GlobalTime
         /// The global time after the log entry was applied.
         var timeAfter: GlobalTime
-        /// A copy of the state if its digest (a hash for comparing replicas) is due, otherwise `nil`. Every replica takes this copy at the same log entry: the first entry of each `digestInterval`.
+        /// A copy of the state if its digest (a hash for comparing replicas) is due, otherwise `nil`. Every replica
+        /// takes this copy at the same log entry: the first entry of each `digestInterval`.
         var stateToCompare: FrozenState?
     }
 

@@ -154,9 +154,11 @@ final class EventBuffer: Sendable {
         self.handleDirectly = handleDirectly
     }
 
-    /// Passes the events to the reader, or stores them until the reader asks for them. Call this from one thread at a time.
+    /// Passes the events to the reader, or stores them until the reader asks for them. Call this from one thread at a
+    /// time.
     func append(_ events: LeaseEvents) {
-        // Use `handleDirectly` only while the reader is waiting. The reader has then handled all earlier events, so these events cannot overtake them.
+        // Use `handleDirectly` only while the reader is waiting. The reader has then handled all earlier events, so
+        // these events cannot overtake them.
         if self.state.withLock({ $0.reader != nil }), self.handleDirectly(events) { return }
         let reader = self.state.withLock { state -> CheckedContinuation<LeaseEvents?, Never>? in
             guard !state.isFinished else { return nil }

@@ -33,7 +33,8 @@ package struct RaftOptions: Sendable, Hashable {
     /// When a leader has to stop, it first transfers the leadership to another controller. This is the longest time
     /// that it waits for the transfer.
     package var handoverTimeout: Duration
-    /// The maximum size of the lease state, in bytes. The Raft worker only shows this value in its statistics, and does not enforce it.
+    /// The maximum size of the lease state, in bytes. The Raft worker only shows this value in its statistics, and does
+    /// not enforce it.
     package var stateLimitBytes = LeaseLimits.defaultStateBytes
     /// See `NodeOptions.servesAlone`.
     package var servesAlone = true

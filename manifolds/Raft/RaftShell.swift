@@ -42,7 +42,8 @@ final class RaftShell {
         var halted: (NodeHalt) -> Void
         /// Called with the committed configuration when it has changed.
         var membersChanged: (ClusterConfiguration) -> Void = { _ in }
-        /// Records which log entries each controller has stored, to detect a disk that was replaced by an old copy. Also contains the last entry that the other controllers expect this controller to have.
+        /// Records which log entries each controller has stored, to detect a disk that was replaced by an old copy.
+        /// Also contains the last entry that the other controllers expect this controller to have.
         var starts: StartHistory?
         /// Whether messages can be sent to a controller now.
         var isConnected: (ServerID) -> Bool = { _ in true }
@@ -244,7 +245,8 @@ final class RaftShell {
         self.armTimer()
     }
 
-    /// Performs the queued actions that neither write nor send anything, without waiting for the disk. So a leader whose disk hangs can still report that it has stepped down.
+    /// Performs the queued actions that neither write nor send anything, without waiting for the disk. So a leader
+    /// whose disk hangs can still report that it has stepped down.
     private func performReports() {
         for action in exchange(&self.actions, with: []) {
             switch action {

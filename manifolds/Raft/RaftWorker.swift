@@ -241,7 +241,8 @@ package struct RaftWorker: ReportingWorker {
             self.mailbox.open(NIOLoopBound(shell, eventLoop: loop))
             shell.start()
         }.get()
-        // Ignore requests for votes until all other controllers have connected, because one of them may report that this controller's disk is an old copy. Wait for them for at most one election time-out.
+        // Ignore requests for votes until all other controllers have connected, because one of them may report that
+        // this controller's disk is an old copy. Wait for them for at most one election time-out.
         let latest = Uptime.sinceBoot() + self.options.electionTimeout
         self.links.onStoppedPeer { [mailbox] peer in mailbox.post { $0.handle(.peerStopped(ServerID(peer))) } }
         network.receive { [mailbox, links] messages, peer in

@@ -3,7 +3,8 @@ import Glibc
 import HoldfastResources
 import HoldfastUtilities
 
-/// Decides whether a controller is stable, which means that it has worked without interruption for long enough since its last crash or stall.
+/// Decides whether a controller is stable, which means that it has worked without interruption for long enough since
+/// its last crash or stall.
 struct Stability {
     /// The longest time between two calls of `observe`, unless the controller stalls.
     static let observationInterval = Duration.milliseconds(250)
@@ -48,7 +49,8 @@ struct Stability {
     }
 }
 
-/// A file that exists while Raft runs. If the file already exists when Raft starts, Raft did not stop normally the last time. The methods block the calling thread.
+/// A file that exists while Raft runs. If the file already exists when Raft starts, Raft did not stop normally the last
+/// time. The methods block the calling thread.
 struct RunMarker {
     private let path: String
 

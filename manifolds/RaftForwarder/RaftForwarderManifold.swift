@@ -64,7 +64,9 @@ final class RaftForwarder: Worker {
     private func receive(_ request: LeaseRequest, from peer: UInt64, _ route: LeaseRoute) {
         let id = RequestID(peer: peer, request: request.id)
         guard !request.items.isEmpty else {
-            // With a request that has no operations, the sender asks whether this controller is still working on its earlier request with the same id. If so, do not respond now, because the outcomes are sent later. Otherwise, send a response without outcomes.
+            // With a request that has no operations, the sender asks whether this controller is still working on its
+            // earlier request with the same id. If so, do not respond now, because the outcomes are sent later.
+            // Otherwise, send a response without outcomes.
             if self.pending.withLock({ $0[id] == nil }) { self.respond([], to: id, route) }
             return
         }

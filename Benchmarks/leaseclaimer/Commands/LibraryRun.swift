@@ -4,13 +4,16 @@ import HoldfastLoadReport
 import HoldfastUtilities
 import NIOCore
 
-/// Generates load with the client library. Each contender (a simulated program that competes for a lease) is a task that calls `withLease`, and keeps the lease until the end of the run.
+/// Generates load with the client library. Each contender (a simulated program that competes for a lease) is a task
+/// that calls `withLease`, and keeps the lease until the end of the run.
 struct LibraryRun: Sendable {
     struct Plan: Sendable, Hashable {
         var claimTime: TimeAmount
     }
 
-    /// The maximum number of contenders that share one `LeaseClient`. A controller allows 16,384 calls on one connection to wait for a lease, and each contender needs one such call. The rest is a reserve for waiting calls that the library has cancelled.
+    /// The maximum number of contenders that share one `LeaseClient`. A controller allows 16,384 calls on one
+    /// connection to wait for a lease, and each contender needs one such call. The rest is a reserve for waiting calls
+    /// that the library has cancelled.
     private static let contendersPerClient = 8_000
 
     private let options: LoadOptions
@@ -90,10 +93,12 @@ struct LibraryRun: Sendable {
         }
     }
 
-    /// How many positions in `clients` lie between the first client of one lease and the first client of the next lease.
+    /// How many positions in `clients` lie between the first client of one lease and the first client of the next
+    /// lease.
     private var clientStride: Int { self.options.sharing == .perContender ? self.contendersPerLease : 1 }
 
-    /// Claims the lease with this index and holds it. Claims it again whenever it is lost. `number` identifies this contender among those for the same lease.
+    /// Claims the lease with this index and holds it. Claims it again whenever it is lost. `number` identifies this
+    /// contender among those for the same lease.
     private func contend(for index: Int, as number: Int) async {
         // The contenders of a lease use different clients, as programs on different hosts would.
         let client = self.clients[(index * self.clientStride + number) % self.clients.count]
@@ -104,7 +109,9 @@ struct LibraryRun: Sendable {
         while !Task.isCancelled {
             do {
                 try await client.withLease(lease, holder: holder, for: Duration(self.plan.claimTime)) { held in
-                    // Record the end of the holding time here, and not in the `catch` below. `withLease` releases a lost lease before it throws, so by then the next holder may have it, which would look like two holders at once.
+                    // Record the end of the holding time here, and not in the `catch` below. `withLease` releases a
+                    // lost lease before it throws, so by then the next holder may have it, which would look like two
+                    // holders at once.
                     defer {
                         self.recorder.state.withLock {
                             $0.statistics.tenures.end(lease: index, contender: number, now: .now)
@@ -124,7 +131,8 @@ struct LibraryRun: Sendable {
                     }
                 }
             } catch let error as LeaseClientError where error.code == .leaseLost && !self.recorder.hasEnded {
-                // Keep only the reason at the end of the message. The message begins with the lease's name, which would prevent counting equal reasons together.
+                // Keep only the reason at the end of the message. The message begins with the lease's name, which would
+                // prevent counting equal reasons together.
                 let reason = error.message.split(separator: ": ").last.map(String.init) ?? ""
                 self.recorder.record(.lost(reason: reason), lease: index, contender: number)
             } catch {
@@ -184,7 +192,8 @@ private final class Recorder: MetricsFactory, TimerHandler {
         var error: (any Error)?
     }
 
-    /// A counter for swift-metrics that records each increment by the client library as a failure of the run, with the given reason.
+    /// A counter for swift-metrics that records each increment by the client library as a failure of the run, with the
+    /// given reason.
     private final class FailureCounter: CounterHandler {
         static let operations = "any operation"
 
@@ -196,7 +205,8 @@ private final class Recorder: MetricsFactory, TimerHandler {
         func increment(by count: Int64) {
             self.state.withLock { state in
                 state.statistics.failures.add(self.reason, count: Int(count))
-                // Count the failures as extensions with an unknown outcome, because the client's metric does not say which kind of operation has failed.
+                // Count the failures as extensions with an unknown outcome, because the client's metric does not say
+                // which kind of operation has failed.
                 if self.reason == Self.operations { state.report[.extend].totals.unknown += Int(count) }
             }
         }
@@ -229,7 +239,8 @@ private final class Recorder: MetricsFactory, TimerHandler {
 
     // MARK: Metrics
 
-    /// Returns this recorder for every label, because the client library has only one timer, which measures successful extensions.
+    /// Returns this recorder for every label, because the client library has only one timer, which measures successful
+    /// extensions.
     func makeTimer(label: String, dimensions: [(String, String)]) -> any TimerHandler { self }
 
     func recordNanoseconds(_ duration: Int64) {

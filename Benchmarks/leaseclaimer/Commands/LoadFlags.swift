@@ -65,7 +65,8 @@ struct LoadFlags: ParsableArguments {
     @Option(help: "The duration of each step.")
     var stepTime = DurationArgument(milliseconds: 300_000)
 
-    /// Accepted only together with `--rate`, `--schedule` or `--in-flight`. The flag has no effect, because those modes always ignore the retry delays that controllers recommend.
+    /// Accepted only together with `--rate`, `--schedule` or `--in-flight`. The flag has no effect, because those modes
+    /// always ignore the retry delays that controllers recommend.
     @Flag(help: .hidden)
     var noObeyHints = false
 

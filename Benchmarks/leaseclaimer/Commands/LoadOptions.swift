@@ -17,10 +17,12 @@ struct LoadOptions: Sendable {
     var kind: Kind
     var leases: Int
     var duration: TimeAmount
-    /// The time over which the first claims are spread, so that the contenders for different leases do not all start at once.
+    /// The time over which the first claims are spread, so that the contenders for different leases do not all start at
+    /// once.
     var rampUp: TimeAmount
     var sharing: ConnectionSharing
-    /// The maximum number of operations in one call, from the option `--bulk`. Calls that prepare the measurement can have more.
+    /// The maximum number of operations in one call, from the option `--bulk`. Calls that prepare the measurement can
+    /// have more.
     var bulk: Int
     /// The maximum number of connection attempts that are in progress at the same time.
     var dials: Int
@@ -37,7 +39,8 @@ struct LoadOptions: Sendable {
     /// The most important options as text, by name. They are stored in the result of the run.
     var settings: [String: String]
 
-    /// The total number of simulated programs (contenders) that compete for the leases. 0 for the kind `open`, which sends operations without simulating programs.
+    /// The total number of simulated programs (contenders) that compete for the leases. 0 for the kind `open`, which
+    /// sends operations without simulating programs.
     var contenders: Int {
         switch self.kind {
         case .contend(_, let contendersPerLease, _): self.leases * contendersPerLease
@@ -62,7 +65,8 @@ struct LoadOptions: Sendable {
 /// How many connections the program opens.
 enum ConnectionSharing: Sendable, Hashable, ExpressibleByArgument {
     case perContender
-    /// One connection for each controller. More are opened if a connection would otherwise have too many unanswered calls.
+    /// One connection for each controller. More are opened if a connection would otherwise have too many unanswered
+    /// calls.
     case shared
     case count(Int)
 
@@ -100,7 +104,8 @@ struct LeaseSteps: Sendable, Hashable {
     }
 }
 
-/// The controllers' addresses, the TLS settings and the account that `leaseclaimer` connects with. Simulated Juju units log in with their own names instead of `account`.
+/// The controllers' addresses, the TLS settings and the account that `leaseclaimer` connects with. Simulated Juju units
+/// log in with their own names instead of `account`.
 struct LoadTarget: Sendable {
     let controllers: [HostAndPort]
     let tls: NIOSSLContext

@@ -59,7 +59,9 @@ struct LoadRun: Sendable {
     /// Opens the connections. This happens before the measurement, so that the results
     /// do not include TLS handshakes.
     ///
-    /// Returns when all connections are open, or when no further connection has opened for 15 s. The missing ones can still open later. Throws an error if no connection is open after 15 s, or after 4 s if an attempt has failed. A run with simulated Juju units also throws if only some connections are missing.
+    /// Returns when all connections are open, or when no further connection has opened for 15 s. The missing ones can
+    /// still open later. Throws an error if no connection is open after 15 s, or after 4 s if an attempt has failed. A
+    /// run with simulated Juju units also throws if only some connections are missing.
     private func connect(_ loop: LoopHandle) async throws {
         let wanted = try await loop { $0.connectAll(now: .now) }
         var (open, lastProgress) = (0, Instant.now)

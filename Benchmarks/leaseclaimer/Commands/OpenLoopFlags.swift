@@ -81,8 +81,9 @@ struct OpenLoopFlags: ParsableArguments {
             load.steps == nil,
             "--steps does not work with --rate and --schedule: use --schedule with several rates"
         )
-        // Check that each lease is extended often enough, even at the lowest rate at which operations are sent. The leases are extended in rotation, so the time between two extensions of a lease is the number of
-        // leases divided by the extensions per second.
+        // Check that each lease is extended often enough, even at the lowest rate at which operations are sent. The
+        // leases are extended in rotation, so the time between two extensions of a lease is the number of leases
+        // divided by the extensions per second.
         let extensions = schedule.lowestNonzeroRate * self.mix.share(of: .extend)
         guard extensions > 0 else { return }
         let interval = Double(load.leaseCount) / extensions

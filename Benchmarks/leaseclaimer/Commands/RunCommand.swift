@@ -64,14 +64,17 @@ struct RunCommand: AsyncParsableCommand {
                 result = try await LibraryRun(options, accounts: accounts.isEmpty ? [.loadFromEnvironment()] : accounts)
                     .run(progress: progress)
             } else {
-                // To save time, simulated Juju units do not verify the controllers' certificates, like Juju's own load tool. This applies only if all controllers are on this machine, so that the account token is never sent to an unverified host.
+                // To save time, simulated Juju units do not verify the controllers' certificates, like Juju's own load
+                // tool. This applies only if all controllers are on this machine, so that the account token is never
+                // sent to an unverified host.
                 let configuration = try ClientConfiguration.loadFromEnvironment()
                 let isLocal = try configuration.controllers.allSatisfy { try HostAndPort($0).host == "127.0.0.1" }
                 let target = try LoadTarget(configuration, checksCertificates: !(self.juju.isUsed && isLocal))
                 result = try await LoadRun(options: options, target: target, progress: progress).run()
             }
             try self.output.write(result)
-            // Keep the connections open until the next signal. Closing thousands of them would disturb other `leaseclaimer` processes that are still measuring.
+            // Keep the connections open until the next signal. Closing thousands of them would disturb other
+            // `leaseclaimer` processes that are still measuring.
             if self.juju.isUsed, self.load.runTime == nil, Interruption.isRequested {
                 fflush(nil)
                 Terminal.write("the units stay connected: repeat the signal to end them\n", toStandardError: true)

@@ -46,7 +46,8 @@ extension TimeAmount {
     var inSeconds: Double { Double(self.nanoseconds) / 1e9 }
 }
 
-/// Computes the safe time of a lease: how long its holder can rely on it, counted from when the holder sent the request.
+/// Computes the safe time of a lease: how long its holder can rely on it, counted from when the holder sent the
+/// request.
 enum SafeTime {
     static func of(_ granted: TimeAmount) -> TimeAmount { TimeAmount(safeTime(ofGranted: Duration(granted))) }
 }

@@ -15,7 +15,8 @@ struct LeaseRequestWriter: Sendable {
         var duration: TimeAmount
     }
 
-    /// The constant parts of the JSON text for one operation. This is a class, so that using a template retains one object instead of each part.
+    /// The constant parts of the JSON text for one operation. This is a class, so that using a template retains one
+    /// object instead of each part.
     private final class Template: Sendable {
         let terms: Terms
         /// The text before the number in the lease's name.
@@ -41,7 +42,8 @@ struct LeaseRequestWriter: Sendable {
     /// Creates a writer for the calls of one run.
     ///
     /// - Parameters:
-    ///   - account: the account's name. Every holder's name begins with it, because controllers require that from accounts with the role `user`.
+    ///   - account: the account's name. Every holder's name begins with it, because controllers require that from
+    ///     accounts with the role `user`.
     ///   - prefix: the start of every lease's name.
     ///   - runID: a part of every holder's name, so that the holders of different runs have different names.
     ///   - namespace: the namespace of the leases, or an empty string for the controllers' default. Not used for
@@ -55,7 +57,8 @@ struct LeaseRequestWriter: Sendable {
 
     /// Appends the request for a call to `buffer`.
     ///
-    /// - Parameter lease: receives the `Call.owner` of one operation, and returns the number to put into the name of that operation's lease.
+    /// - Parameter lease: receives the `Call.owner` of one operation, and returns the number to put into the name of
+    ///   that operation's lease.
     mutating func write(
         _ call: Call,
         _ terms: Terms,

@@ -160,7 +160,8 @@ struct LeaseResponse {
 }
 
 extension Answer {
-    /// Reads the result of one operation from its JSON value. Juju's API methods send no `outcome`. They report a success as an empty object, or as an object whose `error` is `null`.
+    /// Reads the result of one operation from its JSON value. Juju's API methods send no `outcome`. They report a
+    /// success as an empty object, or as an object whose `error` is `null`.
     fileprivate init(_ value: JSONValue) {
         if let error = value["error"], !error.isNull {
             let code = error["code"]?.string ?? ""

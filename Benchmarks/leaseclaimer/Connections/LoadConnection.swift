@@ -9,7 +9,8 @@ import NIOCore
 final class LoadConnection {
     enum State: Sendable, Hashable {
         case closed
-        /// The connection waits in `LoadLoop.connectQueue`, because as many connection attempts as `--dials` allows are already in progress.
+        /// The connection waits in `LoadLoop.connectQueue`, because as many connection attempts as `--dials` allows are
+        /// already in progress.
         case queued
         case connecting, loggingIn, open
     }
@@ -43,12 +44,14 @@ final class LoadConnection {
 
     var isOpen: Bool { self.state == .open }
 
-    /// Whether to send pings. This is true for simulated Juju units, because controllers close a unit's connection if it sends no pings.
+    /// Whether to send pings. This is true for simulated Juju units, because controllers close a unit's connection if
+    /// it sends no pings.
     private var sendsPings: Bool { self.account.hasPrefix("unit-") }
 
     // MARK: Connecting
 
-    /// Opens the connection. If as many connection attempts as `--dials` allows are already in progress, this connection waits in a queue first.
+    /// Opens the connection. If as many connection attempts as `--dials` allows are already in progress, this
+    /// connection waits in a queue first.
     func connect(now: Instant) {
         guard self.state == .closed else { return }
         self.state = .queued
@@ -195,7 +198,8 @@ final class LoadConnection {
     fileprivate func lost(now: Instant) {
         guard self.state == .open else { return self.failed("the connection was closed", now: now) }
         self.loop.openConnections -= 1
-        // Mark the connection as closed before failing its calls. The workload may repeat a failed call immediately, and must then choose another connection.
+        // Mark the connection as closed before failing its calls. The workload may repeat a failed call immediately,
+        // and must then choose another connection.
         self.reconnect(after: self.backoff.delay(afterFailures: 1), now: now)
         self.closeChannel()
         let calls = self.calls.removeAll()

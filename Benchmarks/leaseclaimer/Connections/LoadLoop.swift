@@ -22,9 +22,11 @@ final class LoadLoop {
     private struct Timer: Comparable {
         var due: Instant
         var kind: TimerKind
-        /// For a workload's timer, a number that the workload has chosen. For the other kinds, the index of the connection.
+        /// For a workload's timer, a number that the workload has chosen. For the other kinds, the index of the
+        /// connection.
         var index: Int32
-        /// Lets the timer's owner recognize an outdated timer, because timers cannot be cancelled. The owner gives each new timer a higher number, and ignores a timer that fires with an older number.
+        /// Lets the timer's owner recognize an outdated timer, because timers cannot be cancelled. The owner gives each
+        /// new timer a higher number, and ignores a timer that fires with an older number.
         var generation: UInt32
 
         static func < (left: Timer, right: Timer) -> Bool { left.due < right.due }
@@ -149,12 +151,14 @@ final class LoadLoop {
         self.schedule(.timeouts, connection.index, generation: 0, at: connection.calls.nextTimeout)
     }
 
-    /// Sends the buffered messages, with one write for each connection. Also schedules the next wake-up for the timers. Call this method at the end of each callback from the event loop.
+    /// Sends the buffered messages, with one write for each connection. Also schedules the next wake-up for the timers.
+    /// Call this method at the end of each callback from the event loop.
     func flush(_ now: Instant) {
         self.flushConnections()
         guard let next = self.timers.min?.due, next < self.alarm?.due ?? .distantFuture else { return }
         self.alarm?.task.cancel()
-        // Wait at least 0.1 ms, because handling many timers in one wake-up needs less processor time than waking up for each.
+        // Wait at least 0.1 ms, because handling many timers in one wake-up needs less processor time than waking up
+        // for each.
         let delay = max(next - now, .microseconds(100))
         self.alarm = (self.eventLoop.assumeIsolated().scheduleTask(in: delay) { self.wakeUp() }, next)
     }

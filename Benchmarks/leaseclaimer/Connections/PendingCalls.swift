@@ -26,9 +26,11 @@ enum LoadOperation: Int, Sendable, Hashable, CaseIterable {
 /// A call to a controller, with one or more operations.
 struct Call: Sendable {
     var operation: LoadOperation
-    /// The index of the lease (in `OpenWorkload`) or of the connection (otherwise) that the operation belongs to. If the call has several operations, this is the index for the first one.
+    /// The index of the lease (in `OpenWorkload`) or of the connection (otherwise) that the operation belongs to. If
+    /// the call has several operations, this is the index for the first one.
     var owner: Int32
-    /// If the call has several operations, the lease index of each one; see `owner`. For a single operation, the array is empty, which avoids a memory allocation.
+    /// If the call has several operations, the lease index of each one; see `owner`. For a single operation, the array
+    /// is empty, which avoids a memory allocation.
     var owners: [Int32] = []
     /// When the call should have been sent. Latency is measured from this time, so it includes delays in this program.
     var due: Instant

@@ -17,7 +17,8 @@ struct OperationCounts: Sendable {
 
     // MARK: Recording
 
-    /// Counts the answers to the operations of one call, but does not change `totals.granted`. The `Workload` counts the grants, because only it can check whether a grant arrived before its lease may have expired.
+    /// Counts the answers to the operations of one call, but does not change `totals.granted`. The `Workload` counts
+    /// the grants, because only it can check whether a grant arrived before its lease may have expired.
     ///
     /// - Parameter latency: the latency of the call, or `nil` for a wait (a call that lasts until a lease is free),
     ///   because its duration depends on the lease's holder.

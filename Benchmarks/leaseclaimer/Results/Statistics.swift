@@ -25,14 +25,16 @@ struct Statistics: Sendable {
     var held = 0
     /// How often two contenders held one lease at the same time.
     var overlaps = 0
-    /// The number of grants whose fencing token was too small. Each new holder must get a larger token than all earlier holders.
+    /// The number of grants whose fencing token was too small. Each new holder must get a larger token than all earlier
+    /// holders.
     var tokenViolations = 0
     private(set) var gap: GrantGap
     var tenures = TenureLedger()
 
     init(startingAt start: Instant) { self.gap = GrantGap(from: start) }
 
-    /// Ends the current period without grants, so that `gap` can record the longest such period. Call this at the end of the run, and after each grant that is not passed to `record`.
+    /// Ends the current period without grants, so that `gap` can record the longest such period. Call this at the end
+    /// of the run, and after each grant that is not passed to `record`.
     mutating func endGap(at now: Instant) { self.gap.end(at: now) }
 
     mutating func record(_ event: Event, lease: Int, contender: Int, now: Instant) {

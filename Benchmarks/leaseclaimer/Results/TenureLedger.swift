@@ -2,14 +2,15 @@
 /// larger fencing token than the holder before.
 ///
 /// The check uses only what the contenders can observe. A tenure is the time during which a contender can rely on a
-/// lease. It begins when the response with the grant arrives, and ends when the lease could have expired (see `SafeTime`). It ends
-/// earlier if the contender loses or revokes the lease.
+/// lease. It begins when the response with the grant arrives, and ends when the lease could have expired (see
+/// `SafeTime`). It ends earlier if the contender loses or revokes the lease.
 struct TenureLedger: Sendable {
     fileprivate struct Tenure: Sendable {
         var contender: Int
         var from: Instant
         var until: Instant
-        /// Whether this tenure (one contender's time as the holder) has already been counted as overlapping another one. This prevents counting the same overlap again when either tenure is extended.
+        /// Whether this tenure (one contender's time as the holder) has already been counted as overlapping another
+        /// one. This prevents counting the same overlap again when either tenure is extended.
         var isOverlapping = false
     }
 
@@ -18,13 +19,15 @@ struct TenureLedger: Sendable {
         var highestToken: (token: UInt64, contender: Int)?
     }
 
-    /// How many recent tenures (periods with one holder) are stored for each lease. A new tenure is checked for overlaps only against these.
+    /// How many recent tenures (periods with one holder) are stored for each lease. A new tenure is checked for
+    /// overlaps only against these.
     fileprivate static let tenuresKept = 16
 
     private var histories: [Int: History] = [:]
     /// How often two contenders held one lease at the same time.
     private(set) var overlaps = 0
-    /// The number of grants whose fencing token was too small. Each new holder must get a larger token than all earlier holders.
+    /// The number of grants whose fencing token was too small. Each new holder must get a larger token than all earlier
+    /// holders.
     private(set) var tokenViolations = 0
 
     /// Records that a claim or an extension was granted, and that the response arrived at `now`. The contender can rely
@@ -60,7 +63,8 @@ extension TenureLedger.History {
         return (self.countOverlaps(with: index), isTokenValid)
     }
 
-    /// Returns whether a granted fencing token is valid. It must be larger than all earlier tokens of this lease, unless the current holder receives its own token again.
+    /// Returns whether a granted fencing token is valid. It must be larger than all earlier tokens of this lease,
+    /// unless the current holder receives its own token again.
     private mutating func checkToken(_ token: UInt64, _ contender: Int) -> Bool {
         if let highest = self.highestToken, token <= highest.token {
             return token == highest.token && contender == highest.contender

@@ -41,7 +41,8 @@ struct RateSchedule: Sendable, Hashable {
     }
 }
 
-/// Generates the random times at which `OpenWorkload` should send its calls. The times do not depend on the answers to earlier calls.
+/// Generates the random times at which `OpenWorkload` should send its calls. The times do not depend on the answers to
+/// earlier calls.
 struct Arrivals: Sendable {
 
     private var phases: ArraySlice<RateSchedule.Phase>
@@ -62,7 +63,9 @@ struct Arrivals: Sendable {
     /// Removes the next call, and chooses the time of the call after it.
     mutating func removeFirst() {
         guard var time = self.next else { return }
-        // Draw the random time until the next call, as a multiple of the mean time between two calls. In this unit, the value does not depend on the rate. So if the rate changes before the call is due, the loop below converts the remainder with the new rate.
+        // Draw the random time until the next call, as a multiple of the mean time between two calls. In this unit, the
+        // value does not depend on the rate. So if the rate changes before the call is due, the loop below converts the
+        // remainder with the new rate.
         var distance = -log(1 - self.random.nextUnit())
         while let phase = self.phases.first {
             let end = self.phaseStart + phase.duration

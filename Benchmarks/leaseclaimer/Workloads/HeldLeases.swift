@@ -7,7 +7,8 @@ struct HeldLeases: Sendable {
         var token: UInt64 = 0
         var isHeld = false
         var isExtending = false
-        /// Whether the lease has expired or gone to another holder during this run. The flag stays set even if a late answer grants the lease again.
+        /// Whether the lease has expired or gone to another holder during this run. The flag stays set even if a late
+        /// answer grants the lease again.
         var isLost = false
     }
 

@@ -14,7 +14,8 @@ final class JujuWorkload: Workload {
         var claimTime: TimeAmount
         var renewTime: TimeAmount
 
-        /// Returns the application name and the login name (such as `unit-mysql-0`) of the simulated Juju unit with this index.
+        /// Returns the application name and the login name (such as `unit-mysql-0`) of the simulated Juju unit with
+        /// this index.
         func unit(_ index: Int, prefix: String) -> (application: String, tag: String) {
             let application = "\(prefix)-app\(index / self.unitsPerLease)"
             return (application, "unit-\(application)-\(index % self.unitsPerLease)")
@@ -26,7 +27,8 @@ final class JujuWorkload: Workload {
         var hasStopped = false
         /// When the current request or pause began.
         var began = Instant(nanoseconds: 0)
-        /// The time until which this simulated unit can rely on its application's lease. Nil unless the unit holds that lease.
+        /// The time until which this simulated unit can rely on its application's lease. Nil unless the unit holds that
+        /// lease.
         var safeUntil: Instant?
     }
 
@@ -47,7 +49,8 @@ final class JujuWorkload: Workload {
 
     var isDone: Bool { self.active == 0 }
 
-    /// The counters of the run. After the run has ended, they also count a lease as lost if it had expired by then, even though no response has reported the loss.
+    /// The counters of the run. After the run has ended, they also count a lease as lost if it had expired by then,
+    /// even though no response has reported the loss.
     var statistics: Statistics {
         guard let end = self.endTime else { return self.counted }
         let margin = self.plan.claimTime - SafeTime.of(self.plan.claimTime)
@@ -61,7 +64,8 @@ final class JujuWorkload: Workload {
     func start(at start: Instant, now: Instant) {
         self.counted = Statistics(startingAt: start)
         let (leases, units) = (self.loop.options.leases, self.plan.unitsPerLease)
-        // Start the units of each application in random order. The first unit usually gets the lease, and the units connect to different controllers, so this spreads the holders over the controllers.
+        // Start the units of each application in random order. The first unit usually gets the lease, and the units
+        // connect to different controllers, so this spreads the holders over the controllers.
         let order = (0..<leases).flatMap { lease in
             (lease * units..<(lease + 1) * units).shuffled(using: &self.loop.random)
         }
@@ -145,7 +149,9 @@ final class JujuWorkload: Workload {
             self.counted.endGap(at: now)
         case .extended:
             slot.safeUntil = slot.began + safeTime
-            // Count a renewal as failed if it was granted after the unit could no longer rely on its lease. But if `--renewtime` is so long that every renewal is late, do not count it, because the cluster is not the cause.
+            // Count a renewal as failed if it was granted after the unit could no longer rely on its lease. But if
+            // `--renewtime` is so long that every renewal is late, do not count it, because the cluster is not the
+            // cause.
             if let previousEnd, now > previousEnd, self.plan.renewTime < safeTime { self.counted.extendsFailed += 1 }
             self.counted.extendsGranted += 1
             self.counted.endGap(at: now)
@@ -163,7 +169,8 @@ final class JujuWorkload: Workload {
     }
 }
 
-/// Decides what one simulated Juju unit does next: claim its application's lease (the leadership), pause before it extends the lease, or wait until another unit releases the lease. This is a state machine without I/O.
+/// Decides what one simulated Juju unit does next: claim its application's lease (the leadership), pause before it
+/// extends the lease, or wait until another unit releases the lease. This is a state machine without I/O.
 struct JujuLeadership: Sendable, Hashable {
     enum State: Sendable, Hashable {
         case idle, claiming, pausing, blocking, ended

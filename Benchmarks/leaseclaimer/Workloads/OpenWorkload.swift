@@ -6,10 +6,12 @@ import NIOCore
 /// operation cannot be sent, for example because too many others have no response, it is dropped and counted.
 final class OpenWorkload: Workload {
     struct Plan: Sendable {
-        /// The number of operations per second. If the rate is always 0, the workload instead sends a new call whenever an earlier one ends.
+        /// The number of operations per second. If the rate is always 0, the workload instead sends a new call whenever
+        /// an earlier one ends.
         var schedule: RateSchedule
         var mix: OperationMix
-        /// The duration of the leases that are claimed before the measurement and extended during it. Claims of the kind `LoadOperation.critical` use the same duration.
+        /// The duration of the leases that are claimed before the measurement and extended during it. Claims of the
+        /// kind `LoadOperation.critical` use the same duration.
         var claimTime: TimeAmount
         /// The duration of the new leases that are claimed during the measurement.
         var newLeaseDuration: TimeAmount
@@ -40,13 +42,15 @@ final class OpenWorkload: Workload {
     private var unclaimed: [Int32]
     /// The number of unanswered calls that claim leases from `unclaimed`.
     private var preparing = 0
-    /// The earliest time at which more leases from `unclaimed` may be claimed. A claim that is not granted moves this time into the future.
+    /// The earliest time at which more leases from `unclaimed` may be claimed. A claim that is not granted moves this
+    /// time into the future.
     private var preparationPause: Instant
     private var preparationFailure: LoadError?
 
     private var freshLease: Int32 = 0
     private var criticalLease: Int32 = 0
-    /// A bit that is set in `Call.owner` for leases that are newly claimed during the measurement. It distinguishes them from the leases that are repeatedly extended, which can have the same numbers.
+    /// A bit that is set in `Call.owner` for leases that are newly claimed during the measurement. It distinguishes
+    /// them from the leases that are repeatedly extended, which can have the same numbers.
     private static let freshMark: Int32 = 1 << 30
 
     init(loop: LoadLoop, plan: Plan) {
@@ -157,7 +161,8 @@ final class OpenWorkload: Workload {
         if self.isClosedLoop, connection.isOpen { _ = self.offer(now, now, on: connection) }
     }
 
-    /// Sends one call with a randomly chosen kind of operation. Returns false if nothing was sent, for example because too many operations are unanswered.
+    /// Sends one call with a randomly chosen kind of operation. Returns false if nothing was sent, for example because
+    /// too many operations are unanswered.
     private func offer(_ due: Instant, _ now: Instant, on connection: LoadConnection? = nil) -> Bool {
         let hasRoom = self.loop.outstanding + self.bulk <= self.plan.outstanding
         guard hasRoom || !self.isClosedLoop else { return false }
@@ -175,7 +180,8 @@ final class OpenWorkload: Workload {
         return sent > 0
     }
 
-    /// Returns the indices of the leases for the next call. Returns fewer than `bulk` indices if too few leases are available for an extension.
+    /// Returns the indices of the leases for the next call. Returns fewer than `bulk` indices if too few leases are
+    /// available for an extension.
     private func owners(_ operation: LoadOperation) -> [Int32] {
         switch operation {
         case .extend: return self.held.next(self.bulk)

@@ -17,9 +17,11 @@ package struct HostCheck: Sendable {
 /// Competes for the leases of a service, so that the healthy hosts get them. `lease run`, elections and agents all use
 /// this type to wait for their leases.
 ///
-/// A host does not compete while it fails its `HostCheck`. After its service has failed, the host competes without its priority until its `FailurePenalty` has ended.
+/// A host does not compete while it fails its `HostCheck`. After its service has failed, the host competes without its
+/// priority until its `FailurePenalty` has ended.
 package struct Candidacy: Sendable {
-    /// A function that waits until this process holds all leases of the service, but not beyond `deadline`. If the function throws, the process holds none of the leases.
+    /// A function that waits until this process holds all leases of the service, but not beyond `deadline`. If the
+    /// function throws, the process holds none of the leases.
     package typealias Claim = @Sendable (Contender, _ deadline: ContinuousClock.Instant?) async throws -> [HeldLease]
 
     private static let checkInterval = Duration.seconds(1)
@@ -68,7 +70,8 @@ package struct Candidacy: Sendable {
         }
     }
 
-    /// Calls `claim` if the host passes its check. Otherwise, waits until the check passes again, and returns nil. If the check fails while `claim` waits, cancels the claim and returns nil.
+    /// Calls `claim` if the host passes its check. Otherwise, waits until the check passes again, and returns nil. If
+    /// the check fails while `claim` waits, cancels the claim and returns nil.
     private func attempt(_ claim: @escaping Claim, as contender: Contender, until limit: ContinuousClock.Instant?)
         async throws -> [HeldLease]?
     {
@@ -86,7 +89,8 @@ package struct Candidacy: Sendable {
                 return nil
             }
             let first = await group.nextResult() ?? .failure(CancellationError())
-            // A cancelled claim stops waiting for the leases, but they may have been granted just before. Release them in that case.
+            // A cancelled claim stops waiting for the leases, but they may have been granted just before. Release them
+            // in that case.
             group.cancelAll()
             for held in (try? await group.next()).flatMap(\.self) ?? [] { await held.release() }
             return try first.get()

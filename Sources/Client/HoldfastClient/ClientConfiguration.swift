@@ -157,7 +157,8 @@ extension ClientConfiguration {
     /// The URL path of the API for the leases of `model`. It is the same on every controller.
     package var apiPath: String { self.model.isEmpty ? "/api" : "/model/\(self.model)/api" }
 
-    /// If `holder` is `Contender.defaultHolder`, returns it with the account's name as a prefix. Returns any other holder name unchanged.
+    /// If `holder` is `Contender.defaultHolder`, returns it with the account's name as a prefix. Returns any other
+    /// holder name unchanged.
     package func resolving(holder: String) -> String {
         holder == Contender.defaultHolder ? "\(self.account.trimmingPrefix("user-"))/\(holder)" : holder
     }
@@ -166,7 +167,8 @@ extension ClientConfiguration {
         try NIOSSLCertificate.fromPEMBytes(Array(self.caCertificate.utf8))
     }
 
-    /// Whether all trusted certificate authorities were created by a Holdfast cluster. If so, the client accepts a controller's certificate whichever address it has connected to.
+    /// Whether all trusted certificate authorities were created by a Holdfast cluster. If so, the client accepts a
+    /// controller's certificate whichever address it has connected to.
     package var trustsOnlyCluster: Bool {
         (try? self.authorities().allSatisfy { try $0.toDERBytes().contains("Holdfast cluster ".utf8) }) ?? false
     }
@@ -193,7 +195,8 @@ extension ClientConfiguration {
 package func rewriteText(_ text: [UInt8], at path: String, newMode: Int) throws {
     let file = open(path, O_WRONLY | O_CLOEXEC | (access(path, F_OK) == 0 ? 0 : O_CREAT | O_EXCL), mode_t(newMode))
     defer { close(file) }
-    // First grow the file with spaces, then overwrite it, and then cut off the padding. If the disk is full, the first step fails, and the old content is still valid.
+    // First grow the file with spaces, then overwrite it, and then cut off the padding. If the disk is full, the first
+    // step fails, and the old content is still valid.
     let size = max(Int(lseek(file, 0, SEEK_END)), 0)
     let spaces = [UInt8](repeating: UInt8(ascii: " "), count: abs(text.count - size))
     let padded = text.count < size ? text + spaces : text
@@ -204,7 +207,8 @@ package func rewriteText(_ text: [UInt8], at path: String, newMode: Int) throws 
 }
 
 extension LeaseClient {
-    /// Reads the default configuration file every two seconds until the task is cancelled, and applies changes, such as new addresses or a new account token.
+    /// Reads the default configuration file every two seconds until the task is cancelled, and applies changes, such as
+    /// new addresses or a new account token.
     package func followConfigurationFile(clock: some Clock<Duration>) async throws {
         while true {
             try await clock.sleep(for: .seconds(2))

@@ -6,19 +6,24 @@ import NIOPosix
 
 /// The thread on which a client extends leases, connects to controllers and cancels work. Thread-safe.
 ///
-/// A program can occupy all of Swift's threads and SwiftNIO's shared event loops, for example with long computations. The client must still meet its deadlines, so it runs on a thread of its own. It also avoids `Task.sleep`, which needs Swift's threads; see `findings/task-sleep-needs-global-pool.sh`.
+/// A program can occupy all of Swift's threads and SwiftNIO's shared event loops, for example with long computations.
+/// The client must still meet its deadlines, so it runs on a thread of its own. It also avoids `Task.sleep`, which
+/// needs Swift's threads; see `findings/task-sleep-needs-global-pool.sh`.
 final class ClientLoop: TaskExecutor {
     private static let all = Locked<(loops: [ClientLoop], turn: Int)>(([], 0))
-    /// The loop whose timers cancel a program's work when its lease is about to expire. This loop sends no requests, so a backlog of requests cannot delay the timers.
+    /// The loop whose timers cancel a program's work when its lease is about to expire. This loop sends no requests, so
+    /// a backlog of requests cannot delay the timers.
     static let deadlines = ClientLoop()
 
     let eventLoop: any EventLoop
-    /// Stores the timers of this loop. SwiftNIO's timers are not used directly, because SwiftNIO searches all its timers for each cancellation, and most timers of a client are cancelled.
+    /// Stores the timers of this loop. SwiftNIO's timers are not used directly, because SwiftNIO searches all its
+    /// timers for each cancellation, and most timers of a client are cancelled.
     private let timers: Timers
     private let steps = StepQueue()
     private let handshakes = Locked<[String: HandshakeQueue<FirstResult<Void>>]>([:])
 
-    /// Returns the loop for a new client. Clients share loops if there are more clients than processor cores. A loop's thread runs until the process ends.
+    /// Returns the loop for a new client. Clients share loops if there are more clients than processor cores. A loop's
+    /// thread runs until the process ends.
     static func next() -> ClientLoop {
         Self.all.withLock { all in
             if all.loops.count < System.coreCount { all.loops.append(ClientLoop()) }
@@ -56,12 +61,14 @@ final class ClientLoop: TaskExecutor {
         self.timers.schedule(at: .sinceBoot() + delay, action)
     }
 
-    /// Queues work for one lease that may send a request, such as handling its timer. `StepQueue` limits how much of this work runs at once, and prefers holders.
+    /// Queues work for one lease that may send a request, such as handling its timer. `StepQueue` limits how much of
+    /// this work runs at once, and prefers holders.
     func run(isHolder: Bool, _ step: @escaping @Sendable () -> Void) {
         self.steps.add(step, isHolder: isHolder, on: self.eventLoop)
     }
 
-    /// Calls `connect` as soon as `HandshakeQueue` allows another handshake with `address`. If the connection is no longer needed by then, `connect` can throw `CancellationError`, and the next caller proceeds.
+    /// Calls `connect` as soon as `HandshakeQueue` allows another handshake with `address`. If the connection is no
+    /// longer needed by then, `connect` can throw `CancellationError`, and the next caller proceeds.
     func handshake(with address: String, _ connect: @Sendable () async throws -> ControllerConnection) async throws
         -> ControllerConnection
     {
@@ -85,7 +92,8 @@ final class ClientLoop: TaskExecutor {
 
     func cancel(_ timer: TimerID) { self.timers.cancel(timer) }
 
-    /// Suspends the current task for `duration`, using this loop's timers. Any task can call this, on any executor. Throws `CancellationError` if the task is cancelled.
+    /// Suspends the current task for `duration`, using this loop's timers. Any task can call this, on any executor.
+    /// Throws `CancellationError` if the task is cancelled.
     func sleep(for duration: Duration) async throws {
         let end = FirstResult<Void>()
         let timer = self.schedule(after: duration) { end.complete(.success(())) }
@@ -100,7 +108,8 @@ private struct EventLoopClock: UptimeClock {
     var now: Uptime { .sinceBoot() }
 
     func sleep(until instant: Uptime) async throws {
-        // SwiftNIO's clock stops while the machine is suspended, so one long timer could fire too late. Sleep for at most a second at a time, and then check the time since boot again.
+        // SwiftNIO's clock stops while the machine is suspended, so one long timer could fire too late. Sleep for at
+        // most a second at a time, and then check the time since boot again.
         while self.now < instant {
             let end = FirstResult<Void>()
             let timer = self.eventLoop.scheduleTask(in: TimeAmount(min(instant - self.now, .seconds(1)))) {

@@ -3,14 +3,17 @@ package import HoldfastAPIMessages
 // Derives the health of the cluster from the statuses of all its controllers.
 
 extension [ControllerStatus] {
-    /// Why clients cannot rely on this cluster at the moment, and how to fix the problem. Nil if the cluster can grant leases.
+    /// Why clients cannot rely on this cluster at the moment, and how to fix the problem. Nil if the cluster can grant
+    /// leases.
     package var failure: String? {
         if let conflict = self.clusterConflict { return conflict }
-        // A leader that has lost its majority steps down within a second. So if there is a leader, a majority is running.
+        // A leader that has lost its majority steps down within a second. So if there is a leader, a majority is
+        // running.
         guard let leader = self.leader else {
             return "no leader answers: start a majority of the controllers, and check the network"
         }
-        // Followers detect a broken leader from its health reports. If the leader sends no such reports, the followers' statuses are unreliable, so use only the leader's own status.
+        // Followers detect a broken leader from its health reports. If the leader sends no such reports, the followers'
+        // statuses are unreliable, so use only the leader's own status.
         let informed = leader.missingLinks == nil ? [leader] : self
         guard !informed.contains(where: { $0.canServe && $0.role != "standby" }) else { return nil }
         let cause = leader.problem ?? "it is not ready"
@@ -30,7 +33,8 @@ extension [ControllerStatus] {
 
     /// The alarms of the cluster, or nil if no controller has reported them.
     ///
-    /// Alarms are computed from health reports that can be seconds old. The controllers' statuses are newer, so an alarm is omitted if they contradict it.
+    /// Alarms are computed from health reports that can be seconds old. The controllers' statuses are newer, so an
+    /// alarm is omitted if they contradict it.
     package var alarms: [AlarmSummary]? {
         (self.leader?.alarms ?? self.compactMap(\.alarms).first)?.filter { !self.contradict($0) }
     }

@@ -4,12 +4,16 @@ import NIOCore
 
 /// Operations of different leases that a client sends as one call.
 ///
-/// The operations have the same method and time limit, because the controller responds only when the slowest operation has finished. Extensions are never combined: an overloaded leader delays extensions that are early or cannot succeed, and these would hold up the urgent ones. So each extension gets its own call, and only the write to the socket is shared.
+/// The operations have the same method and time limit, because the controller responds only when the slowest operation
+/// has finished. Extensions are never combined: an overloaded leader delays extensions that are early or cannot
+/// succeed, and these would hold up the urgent ones. So each extension gets its own call, and only the write to the
+/// socket is shared.
 struct CombinedCall: Sendable {
     struct Kind: Equatable {
         let method: String
         let timeout: Duration
-        /// Whether the call may be delayed briefly, to be sent together with other calls; see `LeaseHolding.Attempt.mayWait`.
+        /// Whether the call may be delayed briefly, to be sent together with other calls; see
+        /// `LeaseHolding.Attempt.mayWait`.
         let mayWait: Bool
     }
 
@@ -19,14 +23,16 @@ struct CombinedCall: Sendable {
         let item: JSONValue
         let completion: @Sendable (Result<LeaseResult, any Error>) -> Void
 
-        /// An upper bound for the size of `item` as JSON, in bytes. Each JSON member has 6 bytes of punctuation, a number has up to 16 digits, and escapes can double the length of a string.
+        /// An upper bound for the size of `item` as JSON, in bytes. Each JSON member has 6 bytes of punctuation, a
+        /// number has up to 16 digits, and escapes can double the length of a string.
         var bytes: Int {
             self.item.object?.members.reduce(0) { $0 + $1.key.utf8.count + 6 + 2 * ($1.value.string?.utf8.count ?? 8) }
                 ?? 0
         }
     }
 
-    /// The size limit of a combined call, in bytes. Every controller accepts a message of this size, even one of release 0.8 that is configured with the smallest possible size limit.
+    /// The size limit of a combined call, in bytes. Every controller accepts a message of this size, even one of
+    /// release 0.8 that is configured with the smallest possible size limit.
     static let mostBytes = 8_000
 
     let kind: Kind
@@ -94,7 +100,8 @@ extension ControllerConnection: OperationSender {
                     for operation in operations { operation.completion(.failure(error)) }
                     return
                 }
-                // A controller rejects the whole call if one operation lacks a permission or exceeds a quota. So send each operation again in its own call, to let the others succeed.
+                // A controller rejects the whole call if one operation lacks a permission or exceeds a quota. So send
+                // each operation again in its own call, to let the others succeed.
                 for operation in operations { self.send(CombinedCall(kind: kind, operations: [operation])) }
             } catch {
                 for operation in operations {

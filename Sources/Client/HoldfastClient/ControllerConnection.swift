@@ -17,7 +17,8 @@ public final class ControllerConnection: Sendable {
     let loop: ClientLoop
     /// The calls that are queued until the event loop has finished its current work.
     let unsent = Locked<[CombinedCall]>([])
-    /// Passes each response to a lease call to the `ControllerConnector`, which reads the global time and the leader's address from it.
+    /// Passes each response to a lease call to the `ControllerConnector`, which reads the global time and the leader's
+    /// address from it.
     private let onResponse: @Sendable (JSONValue, ControllerConnection) -> Void
     let pinger: Pinger
     /// The calls in progress that wait for an event, such as `Wait` and `Watch`.
@@ -164,7 +165,8 @@ public final class ControllerConnection: Sendable {
         return Self.clientError(error, at: "\(self.address): ")
     }
 
-    /// The client waits for a response this much longer than the time limit that it sends to the controller. So if the controller reports a time-out, that response still arrives in time.
+    /// The client waits for a response this much longer than the time limit that it sends to the controller. So if the
+    /// controller reports a time-out, that response still arrives in time.
     static let responseSlack = Duration.seconds(1)
 
     /// Calls a method of the `Lease` facade.
@@ -181,7 +183,8 @@ public final class ControllerConnection: Sendable {
         )
     }
 
-    /// Does the same as `callLeases`, but calls `completion` instead of suspending, so that no task is needed. If `mayWait` is true, the call can be delayed briefly; see `RPCClient.begin`.
+    /// Does the same as `callLeases`, but calls `completion` instead of suspending, so that no task is needed. If
+    /// `mayWait` is true, the call can be delayed briefly; see `RPCClient.begin`.
     func beginLeases(
         _ method: String,
         _ params: JSONObject,
@@ -211,7 +214,8 @@ public final class ControllerConnection: Sendable {
         return .object(params)
     }
 
-    /// Updates the estimate of the cluster's global time, from which a new operation computes its time limit (`notAfter`). Sends an empty `Check`, because every response to `Check` contains the global time.
+    /// Updates the estimate of the cluster's global time, from which a new operation computes its time limit
+    /// (`notAfter`). Sends an empty `Check`, because every response to `Check` contains the global time.
     func updateGlobalTime(wait: Duration) async throws {
         _ = try await self.callLeases("Check", ["leases": []], wait: wait)
     }
@@ -233,7 +237,9 @@ public final class ControllerConnection: Sendable {
         }
     }
 
-    /// Cancels the `Wait` and `Watch` calls in progress, but at most once a minute. The controller stores a cancelled call until the call times out, and allows only a limited number of such calls per connection. A client that often changes its controller could otherwise reach this number.
+    /// Cancels the `Wait` and `Watch` calls in progress, but at most once a minute. The controller stores a cancelled
+    /// call until the call times out, and allows only a limited number of such calls per connection. A client that
+    /// often changes its controller could otherwise reach this number.
     func cancelPolls() {
         let isAllowed = self.nextCancellation.withLock { $0 <= .now }
         guard isAllowed else { return }

@@ -33,22 +33,26 @@ struct LeaderPreference {
         return true
     }
 
-    /// Keeps the client from moving to the leader for 10 s. Call this when the client stops using a controller, so that the client does not return to a failing leader at once.
+    /// Keeps the client from moving to the leader for 10 s. Call this when the client stops using a controller, so that
+    /// the client does not return to a failing leader at once.
     mutating func pause(now: Uptime) { self.nextMove = now + .seconds(10) }
 }
 
-/// Provides a connection to one of the controllers. From their responses, it learns the addresses of the leader and of new members. Thread-safe.
+/// Provides a connection to one of the controllers. From their responses, it learns the addresses of the leader and of
+/// new members. Thread-safe.
 final class ControllerConnector: Sendable {
     let settings: Locked<ConnectionSettings>
     /// The estimate of the cluster's global time. It is updated by responses on all connections.
     let globalTime = GlobalTimeEstimate()
     let loop: ClientLoop
-    /// Whether the latest connection was made through an address that can lead to several controllers, such as that of a load balancer. Nil before the first connection.
+    /// Whether the latest connection was made through an address that can lead to several controllers, such as that of
+    /// a load balancer. Nil before the first connection.
     let hasSharedAddress = Locked<Bool?>(nil)
     private let monitor: ClientMonitor
     private let search: SearchRunner
     private let leaderPreference = Locked(LeaderPreference())
-    /// The largest controller id that the client has seen in a response. A larger id means that a controller has joined, so the client must request the members' addresses again.
+    /// The largest controller id that the client has seen in a response. A larger id means that a controller has
+    /// joined, so the client must request the members' addresses again.
     private let lastID = Locked<Int64>(0)
 
     /// A weak reference to the connector, so that the closure of its `SearchRunner` does not form a reference cycle.
@@ -78,14 +82,16 @@ final class ControllerConnector: Sendable {
     /// - Throws: `LeaseClientError`, or `CancellationError`.
     func connection() async throws -> ControllerConnection {
         if let connection = self.usableConnection { return connection }
-        // Look up the host names of all controllers now, because DNS may be down later, when the client needs another controller.
+        // Look up the host names of all controllers now, because DNS may be down later, when the client needs another
+        // controller.
         for host in self.configuration.controllers.compactMap({ try? HostAndPort($0).host }) {
             _ = HostResolver.shared.newAnswer(for: host, on: self.loop.eventLoop)
         }
         do { return try await self.search.connection() } catch var error as LeaseClientError
             where [.unauthorized, .notTrusted].contains(error.code) && self.hasSharedAddress.withLock({ $0 }) != nil
         {
-            // An earlier log-in has worked. So an operator has probably replaced the account's token or the certificates, and an updated configuration can fix the error.
+            // An earlier log-in has worked. So an operator has probably replaced the account's token or the
+            // certificates, and an updated configuration can fix the error.
             error.needsNewConfiguration = true
             error.retryAfter = .seconds(1)
             self.monitor.logInFailed(error)
@@ -102,7 +108,8 @@ final class ControllerConnector: Sendable {
     func update(_ settings: ConnectionSettings) async {
         let old = self.settings.withLock { exchange(&$0, with: settings) }.configuration
         let new = settings.configuration
-        // Keep the logged-in connections unless the account has changed, because the controllers may not accept a new account token yet.
+        // Keep the logged-in connections unless the account has changed, because the controllers may not accept a new
+        // account token yet.
         await self.search.handle(.configured(new.controllers, keepsConnections: new.account == old.account))
     }
 
@@ -136,7 +143,8 @@ final class ControllerConnector: Sendable {
         try await ControllerConnection.connect(to: address, self)
     }
 
-    /// Opens a separate connection through `address`. If the address may be that of a load balancer and the handshake hangs, starts further handshakes, which can reach another controller.
+    /// Opens a separate connection through `address`. If the address may be that of a load balancer and the handshake
+    /// hangs, starts further handshakes, which can reach another controller.
     func connect(through address: String) async throws -> ControllerConnection {
         let configured = self.configuration.controllers
         let mayBeShared = self.hasSharedAddress.withLock { $0 } ?? (configured.count < 3)

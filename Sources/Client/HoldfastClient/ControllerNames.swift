@@ -3,7 +3,8 @@ import HoldfastRPC
 import HoldfastUtilities
 
 extension MemberAddress {
-    /// Whether `name` is this controller's id, its address, its host, or the beginning of its host name up to a dot, such as `a` for `a.example.com`.
+    /// Whether `name` is this controller's id, its address, its host, or the beginning of its host name up to a dot,
+    /// such as `a` for `a.example.com`.
     package func hasName(_ name: String) -> Bool {
         if let id = UInt64(name) { return id == self.id }
         let (name, address) = (name.lowercased(), self.address.lowercased())

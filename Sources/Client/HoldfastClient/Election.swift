@@ -27,7 +27,8 @@ public struct Election: Sendable {
 
     /// Creates an election in which this program takes part as `contender`.
     ///
-    /// If a contender with a priority fails or is killed while it leads, the next contender with the same holder name competes without its priority for 15 s. That time doubles with each failure in a row.
+    /// If a contender with a priority fails or is killed while it leads, the next contender with the same holder name
+    /// competes without its priority for 15 s. That time doubles with each failure in a row.
     public init(_ lease: Lease, client: LeaseClient, as contender: Contender = Contender()) {
         self.lease = lease
         self.client = client
@@ -46,7 +47,8 @@ public struct Election: Sendable {
         self.session = session
     }
 
-    /// Waits until this program holds the lease, or one of its slots (see `Lease.slots`). If a `FailureRecord` is returned, the caller must call its `serviceEnded` after the tenure.
+    /// Waits until this program holds the lease, or one of its slots (see `Lease.slots`). If a `FailureRecord` is
+    /// returned, the caller must call its `serviceEnded` after the tenure.
     ///
     /// - Parameters:
     ///   - timeToFail: the longest time for which the service can keep the lease if it never becomes healthy.
@@ -95,9 +97,12 @@ public struct Election: Sendable {
 
     /// Runs `lead` whenever this program is the leader.
     ///
-    /// If the lease is lost, or an operator or a candidate with a higher priority requests it, `lead` is cancelled. After `lead` has returned, the program becomes a candidate again. If `lead` ends by itself or the task is cancelled, the program gives up the leadership and this method ends.
+    /// If the lease is lost, or an operator or a candidate with a higher priority requests it, `lead` is cancelled.
+    /// After `lead` has returned, the program becomes a candidate again. If `lead` ends by itself or the task is
+    /// cancelled, the program gives up the leadership and this method ends.
     ///
-    /// This method keeps running during an outage of the cluster. It also keeps running if the controllers stop accepting the account's token, because `LeaseClient.update` can supply a new one.
+    /// This method keeps running during an outage of the cluster. It also keeps running if the controllers stop
+    /// accepting the account's token, because `LeaseClient.update` can supply a new one.
     ///
     /// - Parameter lead: the leader's work.
     /// - Parameter onEvent: called on any thread, and must not block. Events of the kind `leader` come from a separate
@@ -117,7 +122,8 @@ public struct Election: Sendable {
                 let (held, record) = try await self.beginTenure { _ in }
                 onEvent?(.startedLeading(token: held.token))
                 defer { onEvent?(.stoppedLeading(reason: held.status.endReason ?? "")) }
-                // Return the errors of `lead` as a value, so that `held.run` throws only if the lease of this election was lost.
+                // Return the errors of `lead` as a value, so that `held.run` throws only if the lease of this election
+                // was lost.
                 let result = try? await held.run(obeysRequests: true) { held -> Result<Void, any Error> in
                     do { return .success(try await lead(held)) } catch { return .failure(error) }
                 }

@@ -1,6 +1,8 @@
 import HoldfastUtilities
 
-/// The period in which a host competes for a lease without its priority, because its service has failed. Candidates with equal priority get the lease in the order of their arrival, so the healthy hosts that already wait get the lease first.
+/// The period in which a host competes for a lease without its priority, because its service has failed. Candidates
+/// with equal priority get the lease in the order of their arrival, so the healthy hosts that already wait get the
+/// lease first.
 package struct FailurePenalty: Sendable {
     private static let backoff = ExponentialBackoff(first: .seconds(15), longest: .seconds(3_600))
 

@@ -1,11 +1,16 @@
 import HoldfastHolding
 import HoldfastUtilities
 
-/// Counts how often in a row the service of a contender with a priority has failed. The count determines the `FailurePenalty`. Create a new `FailureRecord` for each tenure.
+/// Counts how often in a row the service of a contender with a priority has failed. The count determines the
+/// `FailurePenalty`. Create a new `FailureRecord` for each tenure.
 ///
-/// There is one count for each holder name. Only one process uses `Contender.defaultHolder`, so the client stores the count for this name in memory.
+/// There is one count for each holder name. Only one process uses `Contender.defaultHolder`, so the client stores the
+/// count for this name in memory.
 ///
-/// For any other name, the count is stored in the cluster, as the value of a separate lease in the namespace `failures`. This lease is claimed when the service starts, and revoked only after a planned stop. So if the process is killed, the lease remains until it expires, and the next process reads the count. If the lease cannot be claimed, the only consequence is that the next process keeps its priority.
+/// For any other name, the count is stored in the cluster, as the value of a separate lease in the namespace
+/// `failures`. This lease is claimed when the service starts, and revoked only after a planned stop. So if the process
+/// is killed, the lease remains until it expires, and the next process reads the count. If the lease cannot be claimed,
+/// the only consequence is that the next process keeps its priority.
 package struct FailureRecord: Sendable {
     /// A number of failures that the client stores in memory, and the time at which this number expires.
     struct Count {
@@ -20,7 +25,8 @@ package struct FailureRecord: Sendable {
 
     /// Earlier failures no longer count after the service has worked for this long.
     private static let healthyAfter = Duration.seconds(120)
-    /// The lease that stores the failure count lasts at least this much longer than the penalty. So a service with a long restart delay still finds the count.
+    /// The lease that stores the failure count lasts at least this much longer than the penalty. So a service with a
+    /// long restart delay still finds the count.
     private static let margin = Duration.seconds(300)
 
     package let penalty: FailurePenalty
@@ -36,7 +42,8 @@ package struct FailureRecord: Sendable {
 
     /// Reads the failure count that an earlier holder of the lease `service` has left under the same holder name.
     ///
-    /// Returns nil for a contender without a priority. Such a contender needs no penalty, because it queues behind the other candidates anyway.
+    /// Returns nil for a contender without a priority. Such a contender needs no penalty, because it queues behind the
+    /// other candidates anyway.
     package init?(
         of service: Lease,
         for contender: Contender,
@@ -73,7 +80,8 @@ package struct FailureRecord: Sendable {
         FailurePenalty.time(afterFailures: failures) * 1.5 + Self.margin
     }
 
-    /// Stores an increased failure count in the background, so that a killed process counts as failed. Keeps extending the lease that stores the count until `serviceEnded` is called.
+    /// Stores an increased failure count in the background, so that a killed process counts as failed. Keeps extending
+    /// the lease that stores the count until `serviceEnded` is called.
     ///
     /// - Parameter timeToFail: the longest time for which the service can keep its lease if it never becomes healthy.
     package func serviceStarted(timeToFail: Duration = .zero) {

@@ -7,11 +7,14 @@ extension HeldLease {
         ["HOLDFAST_LEASE": self.lease.name, "HOLDFAST_HOLDER": self.holder, "HOLDFAST_TOKEN": "\(self.token)"]
     }
 
-    /// Returns the times at which an external program that runs under this lease must be asked to stop, and must be killed.
+    /// Returns the times at which an external program that runs under this lease must be asked to stop, and must be
+    /// killed.
     ///
-    /// - Parameter stopsOnRequest: whether the program must stop at once when an operator or a candidate with a higher priority requests the lease.
+    /// - Parameter stopsOnRequest: whether the program must stop at once when an operator or a candidate with a higher
+    ///   priority requests the lease.
     package func programDeadlines(stopsOnRequest: Bool) -> ProgramDeadlines {
-        // Read the clocks in this order. If this process is suspended between two readings, the deadlines are then too early, which is safe.
+        // Read the clocks in this order. If this process is suspended between two readings, the deadlines are then too
+        // early, which is safe.
         let (status, uptime, now) = (self.status, Uptime.sinceBoot(), ContinuousClock.now)
         let safeUntil = uptime + (status.safeUntil - now)
         // Kill a little before the lease can expire, because finding and killing the processes takes some time.
@@ -29,7 +32,8 @@ extension HeldLease {
         "the lease \(self.lease) was lost: \(self.status.endReason ?? self.expiryReason)"
     }
 
-    /// Releases the lease. Returns a warning if the revoke has failed, so that the next holder must wait until the lease expires.
+    /// Releases the lease. Returns a warning if the revoke has failed, so that the next holder must wait until the
+    /// lease expires.
     package func releaseOrWarning() async -> String? {
         await self.release() || self.safeUntil <= .now ? nil : self.releaseWarning
     }
@@ -51,7 +55,8 @@ extension Contender {
 }
 
 extension LeaseClient {
-    /// Throws an error if one of the leases is already held on behalf of this process, by the `lease run` or agent that has started it. This process would otherwise wait for that lease forever.
+    /// Throws an error if one of the leases is already held on behalf of this process, by the `lease run` or agent that
+    /// has started it. This process would otherwise wait for that lease forever.
     package func rejectNesting(_ leases: [Lease]) async throws {
         guard let tokens = ProcessInfo.processInfo.environment[outerTokensVariable],
             let statuses = try? await self.check(leases.map { CheckRequest($0) }),

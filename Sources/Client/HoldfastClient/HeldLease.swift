@@ -11,7 +11,8 @@ public final class HeldLease: Sendable {
         /// Why the process must not use the lease any more. Nil while the process may use it.
         package var endReason: String?
         package var isRevoked = false
-        /// Whether `endReason` is set only because less than `grace` is left until `safeUntil`. If so, the program must stop, but no other holder gets the lease before `safeUntil`.
+        /// Whether `endReason` is set only because less than `grace` is left until `safeUntil`. If so, the program must
+        /// stop, but no other holder gets the lease before `safeUntil`.
         var isInGracePeriod = false
     }
 
@@ -32,7 +33,8 @@ public final class HeldLease: Sendable {
     /// The fencing token. Send it with every request to the resource that the lease protects. The resource should store
     /// the largest token that it has received, and reject requests with a smaller one.
     public let token: UInt64
-    /// The time that the program has to stop its work. If the lease cannot be extended, `untilLost()` returns this long before `safeUntil`.
+    /// The time that the program has to stop its work. If the lease cannot be extended, `untilLost()` returns this long
+    /// before `safeUntil`.
     public let grace: Duration
     private let state: Locked<State>
     private let context: HoldingContext
@@ -105,7 +107,8 @@ public final class HeldLease: Sendable {
         throw CancellationError()
     }
 
-    /// Why the holder should stop: the lease has ended, or an operator or a candidate has requested it. Nil if the holder can continue.
+    /// Why the holder should stop: the lease has ended, or an operator or a candidate has requested it. Nil if the
+    /// holder can continue.
     package var reasonToHandOver: String? { self.status.endReason ?? (self.isRevoked ? self.expiryReason : nil) }
 
     /// Stops extending the lease and revokes it, so that others can claim it.
@@ -145,7 +148,8 @@ public final class HeldLease: Sendable {
 
     /// Runs `body`, and cancels it if the lease is lost. Releases the lease after `body` has returned.
     ///
-    /// - Parameter obeysRequests: whether to cancel `body` also when an operator or a candidate with a higher priority requests the lease.
+    /// - Parameter obeysRequests: whether to cancel `body` also when an operator or a candidate with a higher priority
+    ///   requests the lease.
     package func run<Value: Sendable>(
         obeysRequests: Bool = false,
         _ body: @escaping @Sendable (HeldLease) async throws -> Value
@@ -158,7 +162,8 @@ public final class HeldLease: Sendable {
             // In a busy program, this task may start so late that the lease is already lost. Do not run `body` then.
             self.endIfUnsafe()
             guard self.status.endReason == nil else { throw CancellationError() }
-            // Check the time again after `body`, because the timer that ends the lease can be late, for example if the process was suspended.
+            // Check the time again after `body`, because the timer that ends the lease can be late, for example if the
+            // process was suspended.
             defer { self.endIfUnsafe() }
             return try await body(self)
         }
@@ -199,7 +204,8 @@ public final class HeldLease: Sendable {
 
     func removeObserver(_ number: Int) { _ = self.state.withLock { $0.observers.removeValue(forKey: number) } }
 
-    /// Sets a timer that marks the lease as lost `grace` before `safeUntil`. The timer calls this method again, because an extension may have moved `safeUntil` in the meantime.
+    /// Sets a timer that marks the lease as lost `grace` before `safeUntil`. The timer calls this method again, because
+    /// an extension may have moved `safeUntil` in the meantime.
     private func endWhenUnsafe() {
         let isUnsafe = self.state.withLock { state in
             state.timer.take().map(ClientLoop.deadlines.cancel)

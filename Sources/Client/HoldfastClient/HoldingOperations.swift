@@ -33,7 +33,8 @@ package protocol OperationSender: Sendable {
 /// The operations that are needed to hold one lease. `ControllerOperations` sends them to a controller. For its own
 /// plugins, a controller performs the operations directly, without a connection.
 package protocol HoldingOperations: Sendable {
-    /// Returns a sender that can send `request` at once. Returns nil if there is none, and the caller must then call `makeSender`.
+    /// Returns a sender that can send `request` at once. Returns nil if there is none, and the caller must then call
+    /// `makeSender`.
     func readySender(for request: HoldingRequest) -> (any OperationSender)?
     func makeSender(for request: HoldingRequest, timeout: Duration) async throws -> any OperationSender
     /// Ensures that a claim is not applied after this call has returned. Throws if the cluster has not confirmed this.
@@ -45,7 +46,9 @@ package protocol HoldingOperations: Sendable {
 }
 
 extension HoldingOperations {
-    /// Claims a lease and extends it until it is released, without log lines and metrics; see `LeaseClient.hold`. All claims request only a short duration, so a claim that is applied late does little harm, and `resolve` is never called.
+    /// Claims a lease and extends it until it is released, without log lines and metrics; see `LeaseClient.hold`. All
+    /// claims request only a short duration, so a claim that is applied late does little harm, and `resolve` is never
+    /// called.
     package func hold(
         _ lease: Lease,
         as contender: Contender,

@@ -6,7 +6,8 @@ import NIOCore
 
 /// Carries out the actions of one `LeaseHolding`: sends its requests, sets its timer, and updates the `HeldLease`.
 ///
-/// The actor runs on the client's event loop. It starts tasks only to connect, to resolve claims and to wait for events of the lease.
+/// The actor runs on the client's event loop. It starts tasks only to connect, to resolve claims and to wait for events
+/// of the lease.
 actor HoldingRunner {
     private let claim: ClaimRequest
     private let terms: HoldingTerms
@@ -23,17 +24,21 @@ actor HoldingRunner {
     private var waitReason: WaitReason?
     /// The error of the latest attempt, if only a new configuration can fix it.
     private var logInError: LeaseClientError?
-    /// Whether the latest claim has found that the other holder's time has run out, and only a pin keeps the lease from expiring.
+    /// Whether the latest claim has found that the other holder's time has run out, and only a pin keeps the lease from
+    /// expiring.
     private var isKeptByPin = false
     /// Receives the lease or an error. Nil as soon as `hold` has its result.
     private var acquisition: FirstResult<HeldLease>?
     private var timer: (id: TimerID, deadline: Uptime)?
     private var wait: Task<Void, Never>?
-    /// The tasks of the attempts that wait for a connection, or that find out the outcome of an earlier claim. The key is the number of the attempt.
+    /// The tasks of the attempts that wait for a connection, or that find out the outcome of an earlier claim. The key
+    /// is the number of the attempt.
     private var attempts: [Int: Task<Void, Never>] = [:]
-    /// The direct claims (claims that do not join the lease's candidates) whose outcome is unknown. The key is the number of the attempt.
+    /// The direct claims (claims that do not join the lease's candidates) whose outcome is unknown. The key is the
+    /// number of the attempt.
     private var directClaims: [Int: ClaimRequest] = [:]
-    /// Nil while the runner is active. After `LeaseHolding.Action.end`, whether the cluster has confirmed that this client no longer holds the lease.
+    /// Nil while the runner is active. After `LeaseHolding.Action.end`, whether the cluster has confirmed that this
+    /// client no longer holds the lease.
     private var isFree: Bool?
     /// The calls of `release` that wait for the revoke, each with the time at which it stops waiting.
     private var releases: [(result: FirstResult<Bool>, limit: Uptime)] = []
@@ -158,7 +163,8 @@ actor HoldingRunner {
         case .send(let attempt): self.send(attempt)
         case .wait(let event):
             var request = WaitRequest(event: event, claim: self.claim, orRevoking: self.held?.isRevoked == false)
-            // Use a short time limit. Most candidates soon replace this wait with another one (see `LeaseHolding`), but the controller stores a cancelled wait until it times out.
+            // Use a short time limit. Most candidates soon replace this wait with another one (see `LeaseHolding`), but
+            // the controller stores a cancelled wait until it times out.
             if event == .granted { request.timeout = .seconds(10) }
             if event != .granted, self.held == nil { request.longestSilence = self.terms.longestSilence }
             self.wait?.cancel()
@@ -181,7 +187,8 @@ actor HoldingRunner {
         case .reportRevoking:
             guard let held = self.held, !held.isRevoked else { return }
             held.markRevoked()
-            // The operator's or candidate's request for the lease has ended the previous wait. Wait again, because a forced revoke can still follow.
+            // The operator's or candidate's request for the lease has ended the previous wait. Wait again, because a
+            // forced revoke can still follow.
             self.perform(.wait(.changed(since: max(held.token, UInt64(held.status.sessionVersion)))))
         case .lose(let reason): self.held?.end(because: reason)
         case .giveUp:
@@ -244,7 +251,8 @@ actor HoldingRunner {
     }
 
     private func revoke(token: UInt64?, for attempt: LeaseHolding.Attempt) {
-        // Cancel the attempts that still wait for a connection. Otherwise, a claim could be sent together with the revoke, and be applied after the revoke.
+        // Cancel the attempts that still wait for a connection. Otherwise, a claim could be sent together with the
+        // revoke, and be applied after the revoke.
         for earlier in self.attempts.values { earlier.cancel() }
         let request = RevokeRequest(
             self.claim.lease,
@@ -296,7 +304,8 @@ actor HoldingRunner {
         self.logInError = nil
         do { answer = try result.get() } catch {
             let failure = error as? LeaseClientError
-            // A permanent error fails the call that still waits for the lease. Once the lease is held, keep retrying, because the cause may be fixed in time, for example with a new account token.
+            // A permanent error fails the call that still waits for the lease. Once the lease is held, keep retrying,
+            // because the cause may be fixed in time, for example with a new account token.
             if failure?.mayEndLater != true { self.acquisition.take()?.complete(.failure(error)) }
             if failure?.needsNewConfiguration == true { self.logInError = failure }
             if failure?.code == .closed {
@@ -336,7 +345,8 @@ extension HoldingRunner: Hashable {
 }
 
 extension LeaseResult {
-    /// Whether it is certain that the cluster will not apply the operation in the future. This includes the reason `forgotten`, because the cluster deletes a result only after the operation's time limit has passed.
+    /// Whether it is certain that the cluster will not apply the operation in the future. This includes the reason
+    /// `forgotten`, because the cluster deletes a result only after the operation's time limit has passed.
     var isFinal: Bool { self.outcome != .unknown || self.reason == "forgotten" }
 
     var answer: LeaseHolding.Answer {

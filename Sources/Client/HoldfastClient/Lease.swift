@@ -60,7 +60,8 @@ public struct LeaseResult: Sendable, Hashable {
     public var lease: Lease
     /// Whether the operation was applied.
     public var outcome: LeaseOutcome
-    /// The holder of the lease. With the outcome `held`, this is the other holder that has the lease. The text is empty if the operation was applied, but its holder has lost the lease since then.
+    /// The holder of the lease. With the outcome `held`, this is the other holder that has the lease. The text is empty
+    /// if the operation was applied, but its holder has lost the lease since then.
     public var holder: String?
     /// The instance of `holder`, if it has one. See `ClaimRequest.instance`.
     public var instance: String?
@@ -72,7 +73,8 @@ public struct LeaseResult: Sendable, Hashable {
     /// How long to wait after the creation of `operation` before extending the lease, as recommended by the cluster.
     /// During an overload, the cluster can grant a lease for longer than requested, and this time is then longer too.
     public var renewAfter: Duration?
-    /// The version of the holder's session, if the lease is a session or belongs to one. It increases whenever the session loses a lease that the holder has not revoked. See `LeaseSession`.
+    /// The version of the holder's session, if the lease is a session or belongs to one. It increases whenever the
+    /// session loses a lease that the holder has not revoked. See `LeaseSession`.
     var sessionVersion: Int64 = 0
     /// Whether another holder has the lease and the lease is pinned, so that it does not expire.
     var isPinned = false
@@ -145,7 +147,9 @@ public struct LeaseResult: Sendable, Hashable {
         guard self.outcome == .applied, self.token != nil, let created = self.operation.created,
             let remaining = self.expiresIn, remaining > .zero
         else { return }
-        // Rely on the lease for at most the requested duration, unless the cluster has deliberately granted more, for example during an overload. Such a grant is recognized by a `renewAfter` of more than half the requested duration.
+        // Rely on the lease for at most the requested duration, unless the cluster has deliberately granted more, for
+        // example during an overload. Such a grant is recognized by a `renewAfter` of more than half the requested
+        // duration.
         let isLonger = self.renewAfter.map { $0 > requested / 2 } ?? false
         self.safeUntil = created + safeTime(ofGranted: isLonger ? remaining : min(requested, remaining))
     }
@@ -171,7 +175,8 @@ public struct LeaseStatus: Sendable, Hashable {
     public var instance: String?
     /// The text that the holder has published, if any. See `ClaimRequest.value`.
     public var value: String?
-    /// The position of this status in the sequence of lease changes. Pass it as `WatchQuery.after` to receive all later changes of the lease.
+    /// The position of this status in the sequence of lease changes. Pass it as `WatchQuery.after` to receive all later
+    /// changes of the lease.
     public var cursor: String?
     /// The fencing token of the current holder.
     public var token: UInt64?
@@ -179,13 +184,17 @@ public struct LeaseStatus: Sendable, Hashable {
     public var expiresIn: Duration?
     /// Whether the lease is pinned. A pinned lease does not expire.
     public var isPinned = false
-    /// How many clients wait for the lease as candidates; see `ClaimRequest.priority`. Always 0 in the results of `LeaseClient.list`.
+    /// How many clients wait for the lease as candidates; see `ClaimRequest.priority`. Always 0 in the results of
+    /// `LeaseClient.list`.
     public var candidates = 0
-    /// The first ten candidates, in the order in which they would get the lease. Empty in the results of `LeaseClient.list`, and if one call of `check` has more than 64 leases.
+    /// The first ten candidates, in the order in which they would get the lease. Empty in the results of
+    /// `LeaseClient.list`, and if one call of `check` has more than 64 leases.
     public var firstCandidates: [Candidate] = []
-    /// The version of the session to which the lease belongs; see `LeaseResult.sessionVersion`. 0 if the lease is not in a session.
+    /// The version of the session to which the lease belongs; see `LeaseResult.sessionVersion`. 0 if the lease is not
+    /// in a session.
     var sessionVersion: Int64 = 0
-    /// Whether the lease has the holder and the fencing token that the `CheckRequest` expects. If the request names neither, this is true for every held lease.
+    /// Whether the lease has the holder and the fencing token that the `CheckRequest` expects. If the request names
+    /// neither, this is true for every held lease.
     public var matches = false
 
     /// Creates the status of a free lease.

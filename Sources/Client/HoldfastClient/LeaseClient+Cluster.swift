@@ -53,7 +53,8 @@ public struct ControllerStatus: Sendable, Hashable {
     /// Creates the status of a controller that has not answered yet.
     public init(address: String) { self.address = address }
 
-    /// The statuses of all members, built from the reports that this controller has received. Which member is the leader is taken from this controller's own status, because that is newer than the reports.
+    /// The statuses of all members, built from the reports that this controller has received. Which member is the
+    /// leader is taken from this controller's own status, because that is newer than the reports.
     fileprivate var wholeCluster: [ControllerStatus] {
         self.reports.map { report in
             var status = report.id == self.id ? self : report
@@ -113,7 +114,9 @@ public struct ControllerStatus: Sendable, Hashable {
 extension LeaseClient {
     /// Requests the status of all controllers at the same time, and returns it in the order of the configuration.
     ///
-    /// If the cluster's members have ever changed, the result instead contains the current members, in the order of their ids. For a controller that the configuration does not list, the result contains the status that it last reported to the other controllers. That status can be up to three seconds old.
+    /// If the cluster's members have ever changed, the result instead contains the current members, in the order of
+    /// their ids. For a controller that the configuration does not list, the result contains the status that it last
+    /// reported to the other controllers. That status can be up to three seconds old.
     public func controllerStatuses() async -> [ControllerStatus] {
         var statuses = await [ControllerStatus].ofAllRunningMembers {
             await self.memberStatuses()
@@ -133,7 +136,8 @@ extension LeaseClient {
 
     private func memberStatuses() async -> [ControllerStatus] {
         var statuses = await self.statuses(of: self.configuration.controllers)
-        // If the addresses lead to different clusters, return all statuses unchanged. The code below uses the member list of one cluster, which would hide the conflict.
+        // If the addresses lead to different clusters, return all statuses unchanged. The code below uses the member
+        // list of one cluster, which would hide the conflict.
         guard statuses.clusterConflict == nil else { return statuses }
         if let first = statuses.first(where: { $0.isBehindBalancer && !$0.reports.isEmpty }) {
             return first.wholeCluster
@@ -195,7 +199,8 @@ extension LeaseClient {
     /// controller through the balancer.
     private func connect(toMember address: String) async throws -> ControllerConnection {
         let configured = self.configuration.controllers
-        // Keep the connections to the wrong controllers open during the search. A balancer that prefers the controller with the fewest connections then chooses a different one next.
+        // Keep the connections to the wrong controllers open during the search. A balancer that prefers the controller
+        // with the fewest connections then chooses a different one next.
         var others: [ControllerConnection] = []
         while others.count < 20, !configured.contains(address),
             self.connector.hasSharedAddress.withLock({ $0 }) == true,

@@ -149,7 +149,10 @@ extension LeaseClient {
     /// limit of each operation. This limit is stored in the `OperationID` that was used to send the operation. So pass
     /// that value, and not a new one with the same text.
     ///
-    /// - Returns: one result for each operation. The outcome `never` means that the operation was not applied and never will be. The outcome `unknown` usually means that the cluster does not store the result any more. If a claim or an extension has the outcome `applied` but no fencing token, the cluster has denied it, because an operator had revoked the lease.
+    /// - Returns: one result for each operation. The outcome `never` means that the operation was not applied and never
+    ///   will be. The outcome `unknown` usually means that the cluster does not store the result any more. If a claim
+    ///   or an extension has the outcome `applied` but no fencing token, the cluster has denied it, because an operator
+    ///   had revoked the lease.
     /// - Throws: `CancellationError`, or `LeaseClientError`. The code is `notValid` if one of the operations was not
     ///   sent, or was sent without a time limit.
     public func resolve(
@@ -181,7 +184,8 @@ extension LeaseClient {
                 throw error
             }
         } catch let error as LeaseClientError {
-            // If an earlier attempt has returned results, return those instead of the error. The operations that it could not resolve keep an unknown outcome.
+            // If an earlier attempt has returned results, return those instead of the error. The operations that it
+            // could not resolve keep an unknown outcome.
             if results.isEmpty { throw error }
         }
         return results
@@ -206,7 +210,8 @@ private struct PendingOperation {
     private var mayBeApplied = false
     /// Whether the client should repeat the operation, with the same id.
     private(set) var needsAnotherAttempt = true
-    /// Whether no earlier call has sent this operation. Only then may this call replace the operation's time limit, because the caller may rely on the limit of an earlier call.
+    /// Whether no earlier call has sent this operation. Only then may this call replace the operation's time limit,
+    /// because the caller may rely on the limit of an earlier call.
     let isNew: Bool
 
     init(_ request: any LeaseRequest) {
@@ -216,12 +221,16 @@ private struct PendingOperation {
 
     mutating func record(_ result: LeaseResult) {
         var result = result
-        // If this attempt was rejected, an earlier attempt may still be in the Raft log and be applied later. The outcome is then unknown. Only the rejections listed below are final, because they are results of processing the operation from the log.
+        // If this attempt was rejected, an earlier attempt may still be in the Raft log and be applied later. The
+        // outcome is then unknown. Only the rejections listed below are final, because they are results of processing
+        // the operation from the log.
         let isFromLog = ["not-held", "no-session", "revoking"].contains(result.reason)
         if self.mayBeApplied, result.outcome == .refused || result.outcome == .never && !isFromLog {
             result.outcome = .unknown
         }
-        // A controller that is overloaded or has no leader rejects an operation without checking whether an earlier call with the same id was applied. If there was such a call, report the outcome `unknown`. Report other rejections unchanged, so that the caller can try again with a new id.
+        // A controller that is overloaded or has no leader rejects an operation without checking whether an earlier
+        // call with the same id was applied. If there was such a call, report the outcome `unknown`. Report other
+        // rejections unchanged, so that the caller can try again with a new id.
         let isOnlyForThisAttempt =
             result.wasRejectedTemporarily || ["deadline-exceeded", "abandoned"].contains(result.reason)
         self.request.operation.mayBeInLog.withLock { mayBeInLog in
@@ -269,7 +278,8 @@ extension LeaseClient {
         let deadline = ContinuousClock.now + timeout
         var operations = requests.map { PendingOperation($0) }
         do {
-            // Begin no attempt in the last quarter of `timeout`. That time is reserved for finding out unknown outcomes in `resolveUnknown`.
+            // Begin no attempt in the last quarter of `timeout`. That time is reserved for finding out unknown outcomes
+            // in `resolveUnknown`.
             try await self.retrying(until: deadline, reserving: timeout / 4) { connection, wait in
                 try await self.send(method, &operations, on: connection, timeout: timeout, wait: wait)
                 guard operations.contains(where: \.needsAnotherAttempt) else { return }
@@ -310,7 +320,8 @@ extension LeaseClient {
             for (index, json) in zip(open, try response.results(count: open.count)) {
                 let request = operations[index].request
                 var result = try LeaseResult(json, of: request.lease, request.operation)
-                // The client asks for brief results at log-in, and these omit the holder of a granted lease. So copy the holder from the request.
+                // The client asks for brief results at log-in, and these omit the holder of a granted lease. So copy
+                // the holder from the request.
                 if result.outcome == .applied, result.holder == nil, let claim = request as? ClaimRequest {
                     (result.holder, result.instance) = (claim.holder, claim.instance)
                 }

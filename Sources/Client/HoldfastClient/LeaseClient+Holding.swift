@@ -11,7 +11,8 @@ public struct Contender: Sendable, Hashable {
     public static let defaultHolder =
         "\(ProcessInfo.processInfo.hostName)-\(ProcessInfo.processInfo.processIdentifier)-\(newInstance().suffix(4))"
 
-    /// The name under which the lease is held. Even two contenders with the same name never hold the lease at the same time.
+    /// The name under which the lease is held. Even two contenders with the same name never hold the lease at the same
+    /// time.
     public var holder: String
     /// How long the lease lasts after each extension, from 2 s to 24 h. If the program is killed, the next holder waits
     /// at most this long.
@@ -53,7 +54,8 @@ public struct Contender: Sendable, Hashable {
         return terms
     }
 
-    /// Returns a claim with a new random `ClaimRequest.instance`, so that two programs with the same holder name never hold the lease at the same time.
+    /// Returns a claim with a new random `ClaimRequest.instance`, so that two programs with the same holder name never
+    /// hold the lease at the same time.
     func claim(of lease: Lease) throws(LeaseClientError) -> ClaimRequest {
         if let grace = self.grace, grace < .zero || grace > self.duration / 4 {
             throw LeaseClientError(.notValid, "the grace period must be at most a quarter of the lease's duration")
@@ -109,7 +111,10 @@ extension LeaseClient {
 
     /// Claims a lease, and extends it until you call `HeldLease.release()` or close the client.
     ///
-    /// While another holder has the lease, the contender waits in the lease's queue of candidates. Two calls never hold the lease at the same time, even with the same contender. If the call throws an error, the client withdraws its claim. If the withdrawal fails, the error and the log report this. The cluster may then still grant the claim, which blocks the lease for at most 30 s.
+    /// While another holder has the lease, the contender waits in the lease's queue of candidates. Two calls never hold
+    /// the lease at the same time, even with the same contender. If the call throws an error, the client withdraws its
+    /// claim. If the withdrawal fails, the error and the log report this. The cluster may then still grant the claim,
+    /// which blocks the lease for at most 30 s.
     ///
     /// - Parameters:
     ///   - lease: the lease to hold.
@@ -158,7 +163,8 @@ extension LeaseClient {
         ).hold()
     }
 
-    /// Returns the status of each lease, for a contender that is about to claim. Like `hold`, this method keeps trying during an outage, until `deadline`.
+    /// Returns the status of each lease, for a contender that is about to claim. Like `hold`, this method keeps trying
+    /// during an outage, until `deadline`.
     func check(_ leases: [Lease], until deadline: ContinuousClock.Instant?, onWait: (WaitReason) -> Void) async throws
         -> [LeaseStatus]
     {

@@ -119,7 +119,8 @@ extension LeaseClient {
         return (leases, response["more"]?.bool ?? false, response["cursor"]?.string)
     }
 
-    /// Returns the latest tenures of a lease, oldest first. To find out whether the cluster has deleted earlier tenures, use `storedHistory` instead.
+    /// Returns the latest tenures of a lease, oldest first. To find out whether the cluster has deleted earlier
+    /// tenures, use `storedHistory` instead.
     ///
     /// - Throws: `LeaseClientError`, or `CancellationError`.
     public func history(_ lease: Lease, timeout: Duration = LeaseClient.defaultTimeout) async throws -> [Tenure] {
@@ -162,7 +163,8 @@ extension LeaseClient {
             } catch let error as LeaseClientError where error.mayEndLater {
                 try await self.loop.sleep(for: min(error.retryAfter ?? .milliseconds(250), wait))
             }
-            // A controller without a leader reports no changes, so the wait could continue forever. Send a check after each full poll: it fails on such a controller, which makes the client use another one.
+            // A controller without a leader reports no changes, so the wait could continue forever. Send a check after
+            // each full poll: it fails on such a controller, which makes the client use another one.
             if wait == Self.pollInterval { _ = try? await self.check(lease) }
         }
     }
@@ -177,7 +179,9 @@ extension LeaseClient {
         }
     }
 
-    /// Waits until the lease is free, belongs to the holder in `request`, or has a larger fencing token than `request.token`. Returns false if `timeout` passes first. If the controller cannot serve requests, this method throws, and later calls use another controller.
+    /// Waits until the lease is free, belongs to the holder in `request`, or has a larger fencing token than
+    /// `request.token`. Returns false if `timeout` passes first. If the controller cannot serve requests, this method
+    /// throws, and later calls use another controller.
     func wait(for request: CheckRequest, orRevoking: Bool = false, timeout: Duration, longestSilence: Duration? = nil)
         async throws -> Bool
     {

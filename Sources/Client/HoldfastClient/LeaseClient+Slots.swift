@@ -1,5 +1,6 @@
 extension Lease {
-    /// Returns `count` leases, called *slots*, so that `count` holders can work at the same time. The slots are this lease, `NAME#2`, `NAME#3` and so on. All holders must use the same count.
+    /// Returns `count` leases, called *slots*, so that `count` holders can work at the same time. The slots are this
+    /// lease, `NAME#2`, `NAME#3` and so on. All holders must use the same count.
     ///
     /// - Throws: `LeaseClientError` with the code `notValid` unless `count` is from 1 to 64.
     public func slots(_ count: Int) throws(LeaseClientError) -> [Lease] {
@@ -28,7 +29,8 @@ extension LeaseClient {
         }
     }
 
-    /// Calls `hold` for the slots, and returns the first slot that is granted. Releases any other slots that are granted too.
+    /// Calls `hold` for the slots, and returns the first slot that is granted. Releases any other slots that are
+    /// granted too.
     func holdAny(
         of slots: [Lease],
         waiting: Duration?,
@@ -39,7 +41,8 @@ extension LeaseClient {
     ) async throws -> HeldLease {
         guard slots.count > 1 else { return try await hold(slots[0], waiting, onWait) }
         let deadline = waiting.map { ContinuousClock.now + $0 }
-        // First try the slots one at a time, without waiting. Claiming them all at once would briefly take several free slots, and other clients would find none.
+        // First try the slots one at a time, without waiting. Claiming them all at once would briefly take several free
+        // slots, and other clients would find none.
         var failure = LeaseClientError(.leaseHeld, "all \(slots.count) slots of \(slots[0]) are held")
         for slot in slots where failure.code == .leaseHeld {
             do { return try await hold(slot, .zero) { _ in } } catch let error as LeaseClientError

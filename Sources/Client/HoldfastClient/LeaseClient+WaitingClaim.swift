@@ -34,7 +34,8 @@ extension LeaseClient {
                 preconditionFailure("a lease is held without a grant")
             }
             (grant.holder, grant.instance) = (held.holder, request.instance)
-            // The granted time counts from when the request was sent, and the caller does not know that time. So report how long the lease is still safe from now.
+            // The granted time counts from when the request was sent, and the caller does not know that time. So report
+            // how long the lease is still safe from now.
             grant.expiresIn = held.safeUntil.timeLeft
             return grant
         } catch let error as LeaseClientError where [.leaseHeld, .timedOut].contains(error.code) {
@@ -64,7 +65,8 @@ extension LeaseClient {
         let slots = try request.lease.slots(count)
         let statuses = try await self.check(slots, until: deadline, onWait: onWait)
         if let own = statuses.slot(heldBy: request.holder, instance: request.instance) { return own }
-        // Several slots can be granted at once. Claim them for only a short duration, so that the unneeded slots expire soon.
+        // Several slots can be granted at once. Claim them for only a short duration, so that the unneeded slots expire
+        // soon.
         let duration = HoldingTerms(duration: request.duration).claimDuration
         let first = try await self.holdAny(of: slots, waiting: deadline.timeLeft, onWait: onWait) {
             try await hold($0, duration, $1, $2)
@@ -84,7 +86,8 @@ private struct ClaimResults {
         self.last = (result, .now)
         guard result.outcome == .applied, let token = result.token else { return }
         var grant = result
-        // Keep the reason of an earlier result. Only the result of a claim can have the reason `value-unchanged`, and a later extension must not hide it.
+        // Keep the reason of an earlier result. Only the result of a claim can have the reason `value-unchanged`, and a
+        // later extension must not hide it.
         grant.reason = result.reason ?? self.grants[token]?.reason
         self.grants[token] = grant
     }

@@ -134,7 +134,8 @@ extension LeaseClient {
         self.watchCount.withLock { $0 += 1 }
         defer { self.watchCount.withLock { $0 -= 1 } }
         while true {
-            // The more watches this client has, the longer each call may wait. The waits have random lengths, so one of the calls still ends soon, and detects it if the controller has failed.
+            // The more watches this client has, the longer each call may wait. The waits have random lengths, so one of
+            // the calls still ends soon, and detects it if the controller has failed.
             let longest = Double(min(1 + self.watchCount.withLock { $0 } / 10, 11))
             // Without a cursor, wait for changes for only 1 ms. The response contains a cursor, from which the next
             // call continues. So no changes between two calls are lost.
@@ -178,7 +179,8 @@ extension LeaseClient {
         }
     }
 
-    /// Repeats `call` until it succeeds, or fails with an error that is not temporary. Calls `onContact` when an outage of the cluster begins and ends.
+    /// Repeats `call` until it succeeds, or fails with an error that is not temporary. Calls `onContact` when an outage
+    /// of the cluster begins and ends.
     package func untilAvailable<Value>(onContact: (ClusterContact) throws -> Void, _ call: () async throws -> Value)
         async throws -> Value
     {
@@ -193,7 +195,8 @@ extension LeaseClient {
                     _ = try await self.untilAvailable { try await self.check("any") }
                     try onContact(.regained)
                 } catch is LeaseClientError {
-                    // The check has failed permanently, so this is not an outage. If the same error affects `call`, its next attempt throws the error.
+                    // The check has failed permanently, so this is not an outage. If the same error affects `call`, its
+                    // next attempt throws the error.
                 }
                 throw error
             }

@@ -30,9 +30,12 @@ public final class LeaseClient: Sendable {
     let retries = RetryBudget()
     /// The number of calls of `watch` in progress.
     let watchCount = Locked(0)
-    /// The leases for which the latest call of `hold` found another holder. The next call then joins the lease's candidates at once.
+    /// The leases for which the latest call of `hold` found another holder. The next call then joins the lease's
+    /// candidates at once.
     let contended = Locked<Set<Lease>>([])
-    /// The leases that store a failure count (see `FailureRecord`) and should have been revoked, because their service stopped without a failure. The revoke can fail, for example during an outage, so the client ignores these counts.
+    /// The leases that store a failure count (see `FailureRecord`) and should have been revoked, because their service
+    /// stopped without a failure. The revoke can fail, for example during an outage, so the client ignores these
+    /// counts.
     let outdatedRecords = Locked<Set<Lease>>([])
     /// The failure counts of the contenders that use `Contender.defaultHolder`; see `FailureRecord`.
     let failureCounts = Locked<[Lease: FailureRecord.Count]>([:])
@@ -41,7 +44,8 @@ public final class LeaseClient: Sendable {
     ///
     /// - Parameters:
     ///   - configuration: the controllers and the account.
-    ///   - logger: receives a warning when a lease is lost, and an `info` message when the client switches to another controller. With `nil`, nothing is logged.
+    ///   - logger: receives a warning when a lease is lost, and an `info` message when the client switches to another
+    ///     controller. With `nil`, nothing is logged.
     ///   - metrics: receives the metrics whose names begin with `holdfast_client_`.
     /// - Throws: `LeaseClientError` with the code `configuration`.
     public init(
@@ -112,7 +116,8 @@ public final class LeaseClient: Sendable {
         }
     }
 
-    /// Calls `attempt` with a connection to a controller, and retries after temporary errors. A retry uses another controller, unless the current controller is only busy.
+    /// Calls `attempt` with a connection to a controller, and retries after temporary errors. A retry uses another
+    /// controller, unless the current controller is only busy.
     ///
     /// `attempt` also receives its time limit. If there are several controllers, the first attempt gets only a third of
     /// the time, so that the call can succeed although one controller does not answer. No attempt begins within the

@@ -40,7 +40,8 @@ public struct LeaseClientError: Error, Sendable, CustomStringConvertible {
     public var cause: (any Error)?
     /// The time to wait before another attempt.
     var retryAfter: Duration?
-    /// Whether a log-in has failed although an earlier log-in has worked. A configuration with a new account token or CA certificate can fix the error.
+    /// Whether a log-in has failed although an earlier log-in has worked. A configuration with a new account token or
+    /// CA certificate can fix the error.
     var needsNewConfiguration = false
     /// Whether the client has given up a claim that the cluster may have granted.
     package var mayBeGranted = false
@@ -92,7 +93,9 @@ extension LeaseClientError {
         }
     }
 
-    /// Whether the client should try another controller. A controller that sends `retryAfter` is only busy, so the client keeps using it. This is also false for a time-out, because the client then switches only if `ControllerConnection.isUsable` is false.
+    /// Whether the client should try another controller. A controller that sends `retryAfter` is only busy, so the
+    /// client keeps using it. This is also false for a time-out, because the client then switches only if
+    /// `ControllerConnection.isUsable` is false.
     var needsAnotherController: Bool { self.isTransient && self.retryAfter == nil && self.code != .timedOut }
 
     /// Whether the cause of this error may go away. If so, a call that waits for a lease or for changes keeps trying.

@@ -26,11 +26,15 @@ public struct ClaimRequest: Sendable, Hashable {
     /// lease, and keeps it until the granted time has passed. Requires a priority of at least 1. Extensions ignore this
     /// value.
     public var requestsHandover = false
-    /// A text that other clients can read during the tenure, for example the holder's address. Only the claim that begins the tenure sets the value. If the holder claims again with another value, the claim succeeds with the reason `value-unchanged`, and the old value stays. Holder, instance and value can have at most 510 bytes together, and must not contain control characters.
+    /// A text that other clients can read during the tenure, for example the holder's address. Only the claim that
+    /// begins the tenure sets the value. If the holder claims again with another value, the claim succeeds with the
+    /// reason `value-unchanged`, and the old value stays. Holder, instance and value can have at most 510 bytes
+    /// together, and must not contain control characters.
     public var value: String?
     /// Whether the lease lasts as long as the session of `instance`. `duration` is then the duration of the session.
     var isInSession = false
-    /// The fencing token of the other holder, if this claim is a long candidacy that applies only to that holder's tenure; see `LeaseHolding.Request.standby`.
+    /// The fencing token of the other holder, if this claim is a long candidacy that applies only to that holder's
+    /// tenure; see `LeaseHolding.Request.standby`.
     package var standbyToken: UInt64?
     /// Whether the request may be delayed briefly, to be sent together with others; see `LeaseHolding.Attempt.mayWait`.
     var mayWait = false

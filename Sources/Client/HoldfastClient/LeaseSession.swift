@@ -73,7 +73,9 @@ public final class LeaseSession: Sendable {
     ) async throws -> HeldLease {
         var request = self.request(for: lease)
         request.value = value
-        // Sending a priority makes the session a candidate, so omit it if the caller neither waits nor has a priority. A caller that does not wait must not request a hand-over, because the holder would lose the lease for nothing.
+        // Sending a priority makes the session a candidate, so omit it if the caller neither waits nor has a priority.
+        // A caller that does not wait must not request a hand-over, because the holder would lose the lease for
+        // nothing.
         if waiting != .zero || priority != 0 {
             (request.priority, request.requestsHandover) = (priority, requestsHandover && waiting != .zero)
         }
@@ -83,7 +85,8 @@ public final class LeaseSession: Sendable {
         return try await self.results(of: [claimant], ignoring: [])[0]
     }
 
-    /// Waits until each claim has ended, and returns the granted leases. After a cancellation, or an error whose code is not in `ignored`, withdraws all claims and revokes the granted leases.
+    /// Waits until each claim has ended, and returns the granted leases. After a cancellation, or an error whose code
+    /// is not in `ignored`, withdraws all claims and revokes the granted leases.
     private func results(of claimants: [SessionRunner.Claimant], ignoring ignored: [LeaseClientError.Code]) async throws
         -> [HeldLease]
     {
@@ -95,7 +98,8 @@ public final class LeaseSession: Sendable {
                 do { granted.append(try await claimant.result.value()) } catch {
                     if let code = (error as? LeaseClientError)?.code, ignored.contains(code) {
                         timeouts += code == .timedOut ? 1 : 0
-                        // Ignore time-outs unless all claims have timed out. In that case, throw, because an empty result would look as if other clients held all the leases.
+                        // Ignore time-outs unless all claims have timed out. In that case, throw, because an empty
+                        // result would look as if other clients held all the leases.
                         if timeouts < claimants.count { continue }
                     }
                     guard failure == nil else { continue }
@@ -114,7 +118,9 @@ public final class LeaseSession: Sendable {
 
     /// Claims several leases in this session at once.
     ///
-    /// Returns those of `leases` that the session now holds. The others have another holder, or the cluster could not grant them within `timeout`. Check `HeldLease.isSafe` while you use a lease. That property becomes false if the lease or the session is lost.
+    /// Returns those of `leases` that the session now holds. The others have another holder, or the cluster could not
+    /// grant them within `timeout`. Check `HeldLease.isSafe` while you use a lease. That property becomes false if the
+    /// lease or the session is lost.
     ///
     /// - Throws: `LeaseClientError`, or `CancellationError`. The leases that this call has claimed are then revoked.
     ///   The code is `timedOut` if the cluster has decided none of the claims.
@@ -156,7 +162,8 @@ public final class LeaseSession: Sendable {
 
     // MARK: Extending
 
-    /// Runs `body`. Meanwhile, whenever the session is extended or lost, updates the leases in the session. Ends these leases when `body` returns.
+    /// Runs `body`. Meanwhile, whenever the session is extended or lost, updates the leases in the session. Ends these
+    /// leases when `body` returns.
     fileprivate func run<Value>(_ body: (LeaseSession) async throws -> Value) async throws -> Value {
         let observer = self.own.observe { self.runner.enqueue { $0.sessionChanged() } }
         let result: Result<Value, any Error>
@@ -176,7 +183,8 @@ extension LeaseClient {
     /// - Parameters:
     ///   - holder: the name under which the leases are held.
     ///   - duration: how long the leases are held if this client stops without ending the session. From 2 s to 24 h.
-    ///   - model: the model of the session and of all its leases, or `nil` for the model in the client's configuration. Each lease in the session must name this same model.
+    ///   - model: the model of the session and of all its leases, or `nil` for the model in the client's configuration.
+    ///     Each lease in the session must name this same model.
     ///   - body: claims and uses the leases.
     /// - Throws: the error of `body`, `LeaseClientError` or `CancellationError`. The code is `leaseLost` if the session
     ///   was lost.
@@ -187,7 +195,8 @@ extension LeaseClient {
         _ body: @escaping @Sendable (LeaseSession) async throws -> Value
     ) async throws -> Value {
         var terms = HoldingTerms(duration: duration)
-        // Claim the session's lease for its full duration at once. Short claims only serve to free a lease soon after a cancelled claim, and no other client ever wants this lease.
+        // Claim the session's lease for its full duration at once. Short claims only serve to free a lease soon after a
+        // cancelled claim, and no other client ever wants this lease.
         (terms.claimDuration, terms.claimsDirectly) = (duration, false)
         let instance = newInstance()
         let claim = ClaimRequest(

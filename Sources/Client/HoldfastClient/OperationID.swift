@@ -30,7 +30,9 @@ public struct OperationID: Sendable, CustomStringConvertible {
 
     /// Creates a new id.
     ///
-    /// The first 30 digits are random, but ids that the process creates within one millisecond can share them. Keep ids private. Another account that knows an id could guess the related ids, and block their operations before they are applied.
+    /// The first 30 digits are random, but ids that the process creates within one millisecond can share them. Keep ids
+    /// private. Another account that knows an id could guess the related ids, and block their operations before they
+    /// are applied.
     public init() {
         let now = ContinuousClock.now
         let (high, low) = Self.generator.withLock { $0.next(now: now) }
@@ -70,10 +72,13 @@ public struct OperationID: Sendable, CustomStringConvertible {
 
     var isLimitChosen: Bool { self.limit.withLock { if case .notChosen = $0 { false } else { true } } }
 
-    /// The operation's time limit as it was sent to a controller, in milliseconds of global time. `nil` if no time limit was sent.
+    /// The operation's time limit as it was sent to a controller, in milliseconds of global time. `nil` if no time
+    /// limit was sent.
     var sentLimit: Int64? { self.limit.withLock { if case .chosen(let limit) = $0 { limit } else { nil } } }
 
-    /// Lets the next attempt choose a new time limit, if the current limit has passed and no attempt can have been applied. A limit can be too early if it was computed from the global time of a controller that lags behind the leader.
+    /// Lets the next attempt choose a new time limit, if the current limit has passed and no attempt can have been
+    /// applied. A limit can be too early if it was computed from the global time of a controller that lags behind the
+    /// leader.
     func discardPassedLimit(now: GlobalTimeEstimate) {
         guard let limit = self.sentLimit, limit < now.estimate() ?? 0, !self.mayBeInLog.withLock({ $0 }) else { return }
         self.limit.withLock { $0 = .notChosen }
@@ -105,9 +110,11 @@ extension OperationID: Hashable {
     public func hash(into hasher: inout Hasher) { hasher.combine(self.text) }
 }
 
-/// Generates ids in sequences of up to 256 consecutive numbers. The cluster stores the results of consecutive ids in about half as much memory as those of random ids.
+/// Generates ids in sequences of up to 256 consecutive numbers. The cluster stores the results of consecutive ids in
+/// about half as much memory as those of random ids.
 ///
-/// Each sequence starts at a random id and is used for at most a millisecond. So from one id, an attacker can guess only the ids of the same sequence.
+/// Each sequence starts at a random id and is used for at most a millisecond. So from one id, an attacker can guess
+/// only the ids of the same sequence.
 struct OperationIDGenerator {
     private var last: (high: UInt64, low: UInt64) = (0, 0)
     private var endOfRun: ContinuousClock.Instant?

@@ -3,7 +3,9 @@ import HoldfastUtilities
 
 /// Pings a controller, and closes the connection if the controller is silent for too long. Thread-safe.
 ///
-/// The client sends at least one ping a minute, because controllers disconnect clients that send no pings, unless the account belongs to a user. A client that waits for another holder's lease pings more often. It rarely sends anything else, and would otherwise not notice a frozen controller.
+/// The client sends at least one ping a minute, because controllers disconnect clients that send no pings, unless the
+/// account belongs to a user. A client that waits for another holder's lease pings more often. It rarely sends anything
+/// else, and would otherwise not notice a frozen controller.
 final class Pinger: Sendable {
     private struct State {
         /// The values that were passed to `addLimit` and not yet removed, each with the number of callers that use it.
@@ -24,7 +26,8 @@ final class Pinger: Sendable {
     private let onSilence: @Sendable () -> Void
     private let state: Locked<State>
 
-    /// Begins to send pings, until `stop` is called. `roundTrip` is the first estimate of how long the controller takes to answer a call.
+    /// Begins to send pings, until `stop` is called. `roundTrip` is the first estimate of how long the controller takes
+    /// to answer a call.
     init(_ rpc: RPCClient, on loop: ClientLoop, roundTrip: Duration, onSilence: @escaping @Sendable () -> Void) {
         self.rpc = rpc
         self.loop = loop
@@ -41,7 +44,8 @@ final class Pinger: Sendable {
 
     func hasResponse(since time: ContinuousClock.Instant) -> Bool { self.state.withLock { $0.lastResponse > time } }
 
-    /// Sends pings often enough to detect a controller that has been silent for `limit`. This lasts until `removeLimit` is called with the same value.
+    /// Sends pings often enough to detect a controller that has been silent for `limit`. This lasts until `removeLimit`
+    /// is called with the same value.
     func addLimit(_ limit: Duration) {
         let previous = self.state.withLock { state -> Task<Void, Never>? in
             state.limits[limit, default: 0] += 1
@@ -61,13 +65,15 @@ final class Pinger: Sendable {
             guard let isAlive = try? await self.pingWhenDue() else { return }
             guard !isAlive else { continue }
             self.onSilence()
-            // Wait before closing the connection. Holders of leases use it too, and late answers to their extensions are still useful.
+            // Wait before closing the connection. Holders of leases use it too, and late answers to their extensions
+            // are still useful.
             guard (try? await self.loop.sleep(for: Self.closingDelay)) != nil else { return }
             return await self.rpc.close()
         }
     }
 
-    /// Waits until the next ping is due, and sends it. Returns whether the controller has answered the ping or any other call in time. Throws if the task is cancelled.
+    /// Waits until the next ping is due, and sends it. Returns whether the controller has answered the ping or any
+    /// other call in time. Throws if the task is cancelled.
     private func pingWhenDue() async throws -> Bool {
         let (limit, roundTrip) = self.state.withLock { state in
             state.plannedLimit = min(state.limits.keys.min() ?? Self.defaultLimit, Self.defaultLimit)

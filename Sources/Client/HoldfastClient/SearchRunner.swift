@@ -127,7 +127,8 @@ actor SearchRunner {
         do {
             let ipAddresses = try await ipAddresses.get()
             let connection = try await self.loop.handshake(with: dial.address) { [earlier = self.openedCount] in
-                // Skip this handshake if another connection was opened while this attempt waited in the `HandshakeQueue`.
+                // Skip this handshake if another connection was opened while this attempt waited in the
+                // `HandshakeQueue`.
                 if await self.openedCount > earlier, self.usableConnection != nil { throw CancellationError() }
                 try Task.checkCancellation()
                 return try await self.connect(dial.address, ipAddresses)

@@ -25,7 +25,8 @@ actor SessionRunner {
     private let executor: any SerialExecutor
     private var holding: Holding
     private var claimants: [Lease: Claimant] = [:]
-    /// The leases that the session is giving up, each with the callers that wait until the cluster has confirmed the revoke.
+    /// The leases that the session is giving up, each with the callers that wait until the cluster has confirmed the
+    /// revoke.
     private var releases: [Lease: [FirstResult<Bool>]] = [:]
     /// The latest operation of each lease, while its outcome is unknown.
     private var unresolved: [Lease: OperationID] = [:]
@@ -55,7 +56,8 @@ actor SessionRunner {
 
     // MARK: Calls of the program
 
-    /// Begins a claim for each claimant. If the session already holds or claims a claimant's lease, that claimant gets an error with the code `inUse`.
+    /// Begins a claim for each claimant. If the session already holds or claims a claimant's lease, that claimant gets
+    /// an error with the code `inUse`.
     func claim(
         _ claimants: some Sequence<Claimant>,
         waiting: Duration?,
@@ -134,7 +136,8 @@ actor SessionRunner {
         if status.isRevoked { for held in self.held.withLock({ $0 }).values { held.markRevoked() } }
     }
 
-    /// Marks all leases of the session as ended, and fails all claims. No revokes are sent, because the cluster frees the leases when the session ends.
+    /// Marks all leases of the session as ended, and fails all claims. No revokes are sent, because the cluster frees
+    /// the leases when the session ends.
     func end(because reason: String, isLoss: Bool, keepsSafeTime: Bool = false) {
         guard self.endReason == nil else { return }
         self.endReason = reason

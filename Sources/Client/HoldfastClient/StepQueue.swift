@@ -3,9 +3,12 @@ import HoldfastUtilities
 import NIOCore
 import NIOPosix
 
-/// Limits how many *steps* run before the event loop reads its sockets again. A step is a piece of work for one lease, such as a retry. Steps for held leases run before steps for leases that the client still waits for.
+/// Limits how many *steps* run before the event loop reads its sockets again. A step is a piece of work for one lease,
+/// such as a retry. Steps for held leases run before steps for leases that the client still waits for.
 ///
-/// SwiftNIO reads only when no task or timer is due. After a short outage, the retries of thousands of leases would keep SwiftNIO from reading the answers, which would cause further retries without end. Delaying a step is safe, because `LeaseHolding` treats the delay like a timer that fires late.
+/// SwiftNIO reads only when no task or timer is due. After a short outage, the retries of thousands of leases would
+/// keep SwiftNIO from reading the answers, which would cause further retries without end. Delaying a step is safe,
+/// because `LeaseHolding` treats the delay like a timer that fires late.
 final class StepQueue: NIOEventLoopMetricsDelegate {
     private struct State {
         var holders = Deque<@Sendable () -> Void>()
@@ -26,7 +29,8 @@ final class StepQueue: NIOEventLoopMetricsDelegate {
         if !isScheduled { loop.execute { self.runSteps(on: loop) } }
     }
 
-    /// Allows the next group of steps. SwiftNIO calls this when it has run all tasks, just before it reads from its sockets.
+    /// Allows the next group of steps. SwiftNIO calls this when it has run all tasks, just before it reads from its
+    /// sockets.
     func processedTick(info: NIOEventLoopTickInfo) { self.state.withLock { $0.remainingSteps = Self.stepsPerTick } }
 
     private func runSteps(on loop: any EventLoop) {

@@ -7,7 +7,8 @@ package enum StopCheck: Equatable {
     /// The controller cannot be stopped safely, and waiting will not change that. The text gives the reason.
     case impossible(String)
 
-    /// Checks whether the controller `id` can stop. It can if there is a leader, and enough other voters remain to form a majority. These voters must have caught up, be stable, and all have links to each other.
+    /// Checks whether the controller `id` can stop. It can if there is a leader, and enough other voters remain to form
+    /// a majority. These voters must have caught up, be stable, and all have links to each other.
     package init(stopping id: UInt64, in statuses: [ControllerStatus]) {
         let answered = statuses.filter { !$0.memberIDs.isEmpty }
         guard let newest = answered.leader ?? answered.max(by: { $0.appliedIndex ?? 0 < $1.appliedIndex ?? 0 }) else {
@@ -64,7 +65,8 @@ extension ControllerStatus {
         self.isReachable && ["leader", "follower"].contains(self.role) && self.isCaughtUp
     }
 
-    /// Why this controller may not count towards the majority that must remain when another controller stops. Nil if there is no problem.
+    /// Why this controller may not count towards the majority that must remain when another controller stops. Nil if
+    /// there is no problem.
     fileprivate var obstacle: String? {
         if let problem = self.problem { return problem }
         if !self.isReady {
@@ -82,7 +84,8 @@ extension ControllerStatus {
     }
 }
 
-/// Records the results of repeated `StopCheck`s, and decides when the result has been `safe` for long enough to stop the controller.
+/// Records the results of repeated `StopCheck`s, and decides when the result has been `safe` for long enough to stop
+/// the controller.
 package struct SafePeriod {
     /// A controller needs this long to notice that a link drops all packets.
     private static let detectionTime = Duration.seconds(6)

@@ -10,7 +10,11 @@ extension Manifold {
     /// Manifold("scheduler", needs: .leadership) { lease in Scheduler(token: lease.token) }
     /// ```
     ///
-    /// If the lease is lost, an operator or a candidate with a higher priority requests it, or the engine shuts down, the engine first stops the workers that need the resource. Then the lease is released. After a loss, the engine cancels the workers that still run when half of `Contender.grace` has passed. When the whole grace period has passed, only the fencing token protects the data that these workers change. External programs of these workers receive the fencing token, and are stopped before the lease expires, even if this process is frozen.
+    /// If the lease is lost, an operator or a candidate with a higher priority requests it, or the engine shuts down,
+    /// the engine first stops the workers that need the resource. Then the lease is released. After a loss, the engine
+    /// cancels the workers that still run when half of `Contender.grace` has passed. When the whole grace period has
+    /// passed, only the fencing token protects the data that these workers change. External programs of these workers
+    /// receive the fencing token, and are stopped before the lease expires, even if this process is frozen.
     ///
     /// While another program leads, the manifold waits and counts as healthy, and `Engine.why` names the leader.
     public static func leadership<each I: Input>(
@@ -35,7 +39,8 @@ extension Manifold {
     }
 }
 
-/// Waits for the election's lease, and reports that it is ready when it holds the lease. The worker ends when this tenure ends.
+/// Waits for the election's lease, and reports that it is ready when it holds the lease. The worker ends when this
+/// tenure ends.
 private struct LeadershipWorker: StandbyWorker {
     let beginsAsStandby = true
     let election: Election

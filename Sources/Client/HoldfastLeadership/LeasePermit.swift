@@ -3,7 +3,8 @@ import HoldfastClient
 import HoldfastUtilities
 import Logging
 
-/// Adapts a `HeldLease` to the `Permit` protocol, through which the engine stops workers and external programs before the lease expires.
+/// Adapts a `HeldLease` to the `Permit` protocol, through which the engine stops workers and external programs before
+/// the lease expires.
 struct LeasePermit: Permit {
     let held: HeldLease
     let record: FailureRecord?

@@ -14,11 +14,17 @@ extension Program {
     /// }
     /// ```
     ///
-    /// The program starts when the lease is granted, with `HOLDFAST_LEASE`, `HOLDFAST_HOLDER` and `HOLDFAST_TOKEN` in its environment. While another holder has the lease, the manifold waits and counts as healthy. The program is stopped before the lease expires, even if the agent is frozen. The same applies to its probe, and to the programs of all manifolds that need this manifold. The lease is released when all these programs have ended. If the lease is lost earlier, the manifold waits for the lease again, and `run` throws a `ProgramError`.
+    /// The program starts when the lease is granted, with `HOLDFAST_LEASE`, `HOLDFAST_HOLDER` and `HOLDFAST_TOKEN` in
+    /// its environment. While another holder has the lease, the manifold waits and counts as healthy. The program is
+    /// stopped before the lease expires, even if the agent is frozen. The same applies to its probe, and to the
+    /// programs of all manifolds that need this manifold. The lease is released when all these programs have ended. If
+    /// the lease is lost earlier, the manifold waits for the lease again, and `run` throws a `ProgramError`.
     ///
-    /// After the program has failed, it competes for the lease without its priority for 15 s. That time doubles with each failure in a row.
+    /// After the program has failed, it competes for the lease without its priority for 15 s. That time doubles with
+    /// each failure in a row.
     ///
-    /// Up to `slots` copies of the program can run at once. `HOLDFAST_SLOT` contains the number of each copy, counted from 1.
+    /// Up to `slots` copies of the program can run at once. `HOLDFAST_SLOT` contains the number of each copy, counted
+    /// from 1.
     public func holding(_ election: Election, slots: Int = 1) -> Program {
         self.holding(election.lease, slots: slots) {
             if slots == 1 { try await election.client.rejectNesting([election.lease]) }
@@ -59,9 +65,11 @@ extension Program {
 }
 
 extension Graph {
-    /// Connects an agent to the cluster, so that its program plugins can declare `lease:`. The client uses the file that `ClientConfiguration.loadFromEnvironment()` reads.
+    /// Connects an agent to the cluster, so that its program plugins can declare `lease:`. The client uses the file
+    /// that `ClientConfiguration.loadFromEnvironment()` reads.
     ///
-    /// The graph is empty if this user has no such file. The agent installs the graph only while a program declares a lease. Changes of the file apply within two seconds.
+    /// The graph is empty if this user has no such file. The agent installs the graph only while a program declares a
+    /// lease. Changes of the file apply within two seconds.
     public static var programLeases: Graph {
         guard let path = ClientConfiguration.defaultPath, access(path, R_OK) == 0 || getenv("HOLDFAST_CONFIG") != nil
         else { return Graph() }

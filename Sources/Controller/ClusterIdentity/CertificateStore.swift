@@ -6,7 +6,9 @@ import HoldfastUtilities
 /// All methods use files, and block the calling thread. If a method throws an error, the current certificates stay in
 /// use.
 ///
-/// Replacing the cluster's certificate authority takes three steps: `trust`, `useNextAuthority` and `removeOtherAuthorities`. All controllers must complete one step before any begins the next. Each step can be repeated.
+/// Replacing the cluster's certificate authority takes three steps: `trust`, `useNextAuthority` and
+/// `removeOtherAuthorities`. All controllers must complete one step before any begins the next. Each step can be
+/// repeated.
 package final class CertificateStore: Sendable {
     private let cluster: ClusterDescription
     private let files: IdentityFiles?
@@ -24,7 +26,8 @@ package final class CertificateStore: Sendable {
 
     package var current: Certificates { self.certificates.withLock { $0 } }
 
-    /// Whether this controller has the private key of a certificate authority, so that it can renew its own certificate.
+    /// Whether this controller has the private key of a certificate authority, so that it can renew its own
+    /// certificate.
     package var canRenew: Bool { (try? self.files?.signer(of: self.cluster)) != nil }
 
     /// Loads the certificate files if they have changed. Then renews the controller's certificate if its renewal is
@@ -36,10 +39,13 @@ package final class CertificateStore: Sendable {
         try self.replaceKey(now: now)
     }
 
-    /// Applies the TLS settings. Loads the external certificate that the operator has configured for clients, and reissues the controller's own certificate if it lacks one of `settings.names`. Returns whether the external certificate has changed.
+    /// Applies the TLS settings. Loads the external certificate that the operator has configured for clients, and
+    /// reissues the controller's own certificate if it lacks one of `settings.names`. Returns whether the external
+    /// certificate has changed.
     package func apply(_ settings: TLSSettings, now: Date) throws(IdentityError) -> Bool {
         self.names.withLock { $0 = settings.names }
-        // Throw this error only at the end, so that an invalid external certificate does not prevent the update of the controller's own certificate.
+        // Throw this error only at the end, so that an invalid external certificate does not prevent the update of the
+        // controller's own certificate.
         let isReplaced = Result { () throws(IdentityError) in try self.useExternal(settings.read(), now: now) }
         if !settings.names.isEmpty, let own = try? Certificate(pem: self.current.controller.certificate),
             !settings.names.allSatisfy(own.isValid)
@@ -56,7 +62,8 @@ package final class CertificateStore: Sendable {
         return true
     }
 
-    /// Copies the external certificate, which the operator has configured for clients, from an earlier store. Reading it from its files again could fail, because they may have become invalid in the meantime.
+    /// Copies the external certificate, which the operator has configured for clients, from an earlier store. Reading
+    /// it from its files again could fail, because they may have become invalid in the meantime.
     package func inherit(from earlier: CertificateStore) {
         let external = earlier.current.external.withLock { $0 }
         self.current.external.withLock { $0 = external }
@@ -83,7 +90,8 @@ package final class CertificateStore: Sendable {
         return contents
     }
 
-    /// The fingerprint of the certificate authority that will replace the current one, as last passed to `trust`. `nil` after `removeOtherAuthorities`.
+    /// The fingerprint of the certificate authority that will replace the current one, as last passed to `trust`. `nil`
+    /// after `removeOtherAuthorities`.
     package var nextAuthority: String? {
         self.files.flatMap {
             try? Certificate(pem: $0.signer(of: self.cluster, key: $0.nextAuthorityKey).pem.certificate).fingerprint
@@ -105,7 +113,8 @@ package final class CertificateStore: Sendable {
         }
     }
 
-    /// Replaces this controller's private key and certificate. The authority that was passed to `trust` issues the new certificate.
+    /// Replaces this controller's private key and certificate. The authority that was passed to `trust` issues the new
+    /// certificate.
     package func useNextAuthority(now: Date) throws(IdentityError) {
         try self.change(now: now) { files in
             let next = try files.signer(of: self.cluster, key: files.nextAuthorityKey)
@@ -115,14 +124,16 @@ package final class CertificateStore: Sendable {
         }
     }
 
-    /// Stops trusting all certificate authorities except the one whose private key is in `ca.key`. Throws if this controller's certificate still comes from one of the others.
+    /// Stops trusting all certificate authorities except the one whose private key is in `ca.key`. Throws if this
+    /// controller's certificate still comes from one of the others.
     package func removeOtherAuthorities(now: Date) throws(IdentityError) {
         try self.change(now: now) { files in
             [files.authority: try files.signer(of: self.cluster).pem.certificate, files.nextAuthorityKey: ""]
         }
     }
 
-    /// Calls `changes`, which returns new file contents, keyed by path. Checks these contents, writes the files, and then uses the new certificates.
+    /// Calls `changes`, which returns new file contents, keyed by path. Checks these contents, writes the files, and
+    /// then uses the new certificates.
     private func change(now: Date, _ changes: (IdentityFiles) throws -> [String: String]) throws(IdentityError) {
         guard let files = self.files else { throw IdentityError(.missing, "this controller's identity has no files") }
         do {

@@ -26,9 +26,11 @@ package struct Certificates: Sendable {
     let controller: CertificateAndKey
     let serverTLS: NIOSSLContext
     let peerTLS: NIOSSLContext
-    /// The TLS context of the port for clients. It presents `external` if that is set. Otherwise, or if the client asks for the host name `juju-apiserver`, it presents the controller's own certificate.
+    /// The TLS context of the port for clients. It presents `external` if that is set. Otherwise, or if the client asks
+    /// for the host name `juju-apiserver`, it presents the controller's own certificate.
     let clientPortTLS: NIOSSLContext
-    /// The certificate that the operator has configured for clients, if any. It is shared by reference, so it stays in use when the controller's own certificate is renewed.
+    /// The certificate that the operator has configured for clients, if any. It is shared by reference, so it stays in
+    /// use when the controller's own certificate is renewed.
     let external: Locked<ExternalCertificate?>
 
     /// The earliest expiry of the controller's certificate, its issuer and the external certificate.
@@ -36,7 +38,8 @@ package struct Certificates: Sendable {
         min(self.own.expiry, self.issuer.expiry, self.external.withLock { $0?.expiry } ?? .distantFuture)
     }
 
-    /// Whether `earlier` trusted a certificate authority that these certificates no longer trust. Connections that relied on that authority must then be closed.
+    /// Whether `earlier` trusted a certificate authority that these certificates no longer trust. Connections that
+    /// relied on that authority must then be closed.
     package func hasRemovedAuthority(since earlier: Certificates) -> Bool {
         !earlier.authorities.allSatisfy(self.authorities.contains)
     }
@@ -111,7 +114,8 @@ package struct Certificates: Sendable {
 
             var server = TLSConfiguration.makeServerConfiguration(certificateChain: chain, privateKey: privateKey)
             server.minimumTLSVersion = .tlsv12
-            // The default list also has the curve P-384. A client that chose it would make each handshake several times as expensive for the server.
+            // The default list also has the curve P-384. A client that chose it would make each handshake several times
+            // as expensive for the server.
             server.curves = [.x25519_MLKEM768, .x25519, .secp256r1]
             server.certificateVerification = .optionalVerification
             server.trustRoots = roots

@@ -24,7 +24,8 @@ package struct ClusterAuthority: Sendable {
         self.clusterID = clusterID
         let key = try PrivateKey()
         let certificate = try Certificate(
-            // Each authority needs a unique name, because TLS finds the issuer of a certificate by name. Keep the prefix "Holdfast cluster ", because clients use it to recognize the authority of a cluster.
+            // Each authority needs a unique name, because TLS finds the issuer of a certificate by name. Keep the
+            // prefix "Holdfast cluster ", because clients use it to recognize the authority of a cluster.
             name: "Holdfast cluster \(clusterID) \(UInt32.random(in: .min ... .max))",
             key: key,
             validity: now - 60...now + 20 * Self.year,
@@ -55,7 +56,8 @@ package struct ClusterAuthority: Sendable {
         validFor lifetime: TimeInterval = year
     ) throws -> CertificateAndKey {
         let host = try HostAndPort(controller.address).host
-        // The host is added to a comma-separated list of names below. A comma in the host would add a second name to the certificate.
+        // The host is added to a comma-separated list of names below. A comma in the host would add a second name to
+        // the certificate.
         guard !host.contains(where: { $0 == "," || $0.isNewline }) else {
             throw IdentityError(.invalidCluster, "\"\(host)\" is not a valid host name")
         }
@@ -66,7 +68,8 @@ package struct ClusterAuthority: Sendable {
         let certificate = try Certificate(
             name: "controller-\(controller.id)",
             key: key,
-            // Backdate the certificate to the start of the authority's validity. Otherwise a machine whose clock is behind would reject it as not yet valid.
+            // Backdate the certificate to the start of the authority's validity. Otherwise a machine whose clock is
+            // behind would reject it as not yet valid.
             validity: min(issuer.notBefore, now)...now + lifetime,
             issuer: issuer,
             issuerKey: try PrivateKey(pem: self.pem.privateKey),
@@ -121,7 +124,8 @@ package struct ClusterBootstrap: Sendable {
     /// The name of the administrator's account.
     package static let administrator = "user-admin"
 
-    /// Creates a cluster. If `secret` is set, the cluster takes its certificate authority and its administrator accounts from the secret, and `administratorToken` is empty.
+    /// Creates a cluster. If `secret` is set, the cluster takes its certificate authority and its administrator
+    /// accounts from the secret, and `administratorToken` is empty.
     package init(
         controllers: [ClusterController],
         model: String? = nil,

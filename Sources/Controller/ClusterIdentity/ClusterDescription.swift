@@ -15,7 +15,8 @@ package struct ClusterController: Sendable, Hashable, Codable {
         self.peerAddress = peerAddress
     }
 
-    /// Parses `addresses`, which is `HOST:PORT`, optionally followed by a comma and the address to which other controllers connect. The second address defaults to the same host with the port `PORT + 100`.
+    /// Parses `addresses`, which is `HOST:PORT`, optionally followed by a comma and the address to which other
+    /// controllers connect. The second address defaults to the same host with the port `PORT + 100`.
     package init(id: UInt64, addresses: Substring) {
         let parts = addresses.split(separator: ",", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
         let usual = (try? HostAndPort(parts[0])).map { HostAndPort(host: $0.host, port: $0.port + 100).description }
@@ -131,7 +132,8 @@ package struct ClusterDescription: Sendable, Hashable, Codable {
 
     /// Checks a list of controllers, whose ids begin with 1.
     ///
-    /// - Parameter isNew: whether these controllers are creating a new cluster. Only an existing cluster can have an even number of controllers.
+    /// - Parameter isNew: whether these controllers are creating a new cluster. Only an existing cluster can have an
+    ///   even number of controllers.
     package static func validate(_ controllers: [ClusterController], isNew: Bool = true) throws(IdentityError) {
         var cluster = Self(clusterID: "", controllerID: 1, model: "", controllers: controllers, accounts: [])
         cluster.lastID = isNew ? nil : UInt64(controllers.count)

@@ -1,7 +1,8 @@
 package import FoundationEssentials
 package import NIOSSL
 
-/// The credentials that an empty controller (one without data) needs to create ("found") a cluster or to join one. The secret contains no leases, and stays valid until the cluster's certificate authority is replaced.
+/// The credentials that an empty controller (one without data) needs to create ("found") a cluster or to join one. The
+/// secret contains no leases, and stays valid until the cluster's certificate authority is replaced.
 package struct ClusterSecret: Sendable, Codable {
     package static let largestFile = 64 << 10
     /// The certificate of an empty controller contains this text instead of a cluster's id, so that no member accepts
@@ -12,7 +13,8 @@ package struct ClusterSecret: Sendable, Codable {
     private let key: String
     /// The administrators of a new cluster.
     package var accounts: [Account]
-    /// The addresses of the controllers that may create a new cluster with this secret. If nil, the secret can only be used to join a cluster or to restore one from a backup.
+    /// The addresses of the controllers that may create a new cluster with this secret. If nil, the secret can only be
+    /// used to join a cluster or to restore one from a backup.
     package private(set) var founders: [String]?
 
     private enum CodingKeys: String, CodingKey {
@@ -34,7 +36,8 @@ package struct ClusterSecret: Sendable, Codable {
         self.founders = founders
     }
 
-    /// Builds the secret from the identity files of a controller that is a member of the cluster. The result has no `founders`, so it cannot create an empty cluster.
+    /// Builds the secret from the identity files of a controller that is a member of the cluster. The result has no
+    /// `founders`, so it cannot create an empty cluster.
     package init(of files: IdentityFiles) throws {
         let cluster = try files.readDescription()
         self.init(authority: try files.signer(of: cluster).pem, accounts: cluster.accounts)
@@ -62,7 +65,8 @@ package struct ClusterSecret: Sendable, Codable {
         (try? Certificate(pem: self.certificate).belongs(to: PrivateKey(pem: other.key))) == true
     }
 
-    /// Checks whether `controllers` may create a new cluster with this secret. Returns nil if they may, and otherwise the reason and a remedy.
+    /// Checks whether `controllers` may create a new cluster with this secret. Returns nil if they may, and otherwise
+    /// the reason and a remedy.
     package func objection(toFounding controllers: [ClusterController], fromBackup: Bool) -> String? {
         guard let founders = self.founders else {
             return fromBackup
@@ -81,7 +85,8 @@ package struct ClusterSecret: Sendable, Codable {
         return String(decoding: try encoder.encode(self), as: UTF8.self) + "\n"
     }
 
-    /// Returns an identity with which a controller that has no data yet can prove to other controllers that it has this secret.
+    /// Returns an identity with which a controller that has no data yet can prove to other controllers that it has this
+    /// secret.
     package func temporaryIdentity(of controller: ClusterController, now: Date) throws -> ControllerIdentity {
         try ControllerIdentity(
             cluster: ClusterDescription(
@@ -100,7 +105,8 @@ package struct ClusterSecret: Sendable, Codable {
         )
     }
 
-    /// Whether the owner of `certificate` has proved that it has the secret. That is the case if the certificate comes from `temporaryIdentity`, and `identity` still trusts its issuer.
+    /// Whether the owner of `certificate` has proved that it has the secret. That is the case if the certificate comes
+    /// from `temporaryIdentity`, and `identity` still trusts its issuer.
     package static func isProved(by certificate: NIOSSLCertificate, to identity: ControllerIdentity) -> Bool {
         guard let parsed = try? Certificate(der: certificate.toDERBytes()) else { return false }
         return (try? ControllerURI(of: parsed))?.clusterID == Self.noCluster && identity.trustsIssuer(of: parsed)

@@ -2,12 +2,14 @@ package import FoundationEssentials
 import HoldfastUtilities
 package import NIOSSL
 
-/// The identity of this controller: its cluster, and its certificates. All copies of this value share the certificates, so a renewal affects every copy.
+/// The identity of this controller: its cluster, and its certificates. All copies of this value share the certificates,
+/// so a renewal affects every copy.
 package struct ControllerIdentity: Sendable {
     /// The description of the cluster at the time when the identity was loaded. `members` has the current controllers.
     package let cluster: ClusterDescription
     package let members: MemberList
-    /// The record of controller starts that is used to detect a disk that was set back to an earlier state. `nil` if the controller has no data directory, as in tests.
+    /// The record of controller starts that is used to detect a disk that was set back to an earlier state. `nil` if
+    /// the controller has no data directory, as in tests.
     package var starts: StartHistory?
     package let certificates: CertificateStore
 

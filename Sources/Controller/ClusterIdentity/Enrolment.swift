@@ -1,6 +1,7 @@
 import HoldfastUtilities
 
-/// The protocol with which an empty controller (one without data) becomes a member of a cluster. The controller queries the other controllers. Then it creates ("founds") a cluster, joins one, or waits.
+/// The protocol with which an empty controller (one without data) becomes a member of a cluster. The controller queries
+/// the other controllers. Then it creates ("founds") a cluster, joins one, or waits.
 ///
 /// The calls use the port for controllers. Both sides prove with their certificates that they have the `ClusterSecret`.
 /// Release 0.8 sends none of the optional fields except `replacedID`.
@@ -10,7 +11,8 @@ package enum Enrolment {
     package enum Method: String, Sendable {
         /// Asks a controller to describe itself. The result is an `Answer`.
         case describe = "Describe"
-        /// Asks the leader to add the caller to the cluster. Takes a `Request`, and returns the contents of the new controller's files, keyed by path.
+        /// Asks the leader to add the caller to the cluster. Takes a `Request`, and returns the contents of the new
+        /// controller's files, keyed by path.
         case admit = "Admit"
     }
 
@@ -24,15 +26,18 @@ package enum Enrolment {
             case member(cluster: String, leadingTerm: UInt64?)
         }
 
-        /// The address that the responding controller has in its own settings. It can differ from the queried address, because stale DNS can resolve two names to the same controller.
+        /// The address that the responding controller has in its own settings. It can differ from the queried address,
+        /// because stale DNS can resolve two names to the same controller.
         package let address: String
         package let state: State
         /// The members of the cluster if the responder is a member. Otherwise, the controllers in the responder's
         /// settings.
         package let controllers: [ClusterController]
-        /// A random id of the responding process, set by controllers that have no data yet. It shows whether an address really reaches that process.
+        /// A random id of the responding process, set by controllers that have no data yet. It shows whether an address
+        /// really reaches that process.
         package var process: String?
-        /// Why this controller's secret does not allow it to create a new cluster, or nil if it does; see `ClusterSecret.objection`.
+        /// Why this controller's secret does not allow it to create a new cluster, or nil if it does; see
+        /// `ClusterSecret.objection`.
         package var objection: String?
         package var protocols: ClosedRange<UInt16>? = FormatVersion.peerProtocols
 
@@ -44,9 +49,12 @@ package enum Enrolment {
     package struct Request: Codable, Sendable, Hashable {
         package let cluster: String
         package let controller: ClusterController
-        /// The id of the former member at the caller's address, which the caller replaces. The leader checks that this is still the member at that address. Otherwise a delayed request could remove a member that a later request has added.
+        /// The id of the former member at the caller's address, which the caller replaces. The leader checks that this
+        /// is still the member at that address. Otherwise a delayed request could remove a member that a later request
+        /// has added.
         package let replacedID: UInt64?
-        /// The random id of the calling process; see `Answer.process`. The leader queries the caller's address and expects the same id, to verify that the address really reaches the caller.
+        /// The random id of the calling process; see `Answer.process`. The leader queries the caller's address and
+        /// expects the same id, to verify that the address really reaches the caller.
         package let process: String?
     }
 
@@ -95,7 +103,9 @@ package enum Enrolment {
                     + "If their data is lost, see 'Restore a backup' in containers.md"
             )
         }
-        // A leader of release 0.8, which sends no `protocols`, does not verify that the address reaches this controller. In that case, verify it here: the query of our own address must have been answered by this process.
+        // A leader of release 0.8, which sends no `protocols`, does not verify that the address reaches this
+        // controller. In that case, verify it here: the query of our own address must have been answered by this
+        // process.
         guard leader.protocols != nil || answers[own.address]?.process == own.process else {
             return .wait(reason: "\(own.address) does not lead to this controller: check \"address\" and DNS")
         }

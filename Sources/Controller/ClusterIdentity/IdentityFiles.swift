@@ -11,9 +11,11 @@ package struct IdentityFiles: Sendable, Hashable {
     package var authority: String { "\(self.directory)/ca.pem" }
     package var certificate: String { "\(self.directory)/controller.pem" }
     package var privateKey: String { "\(self.directory)/controller.key" }
-    /// The path of the certificate authority's private key, with which the controller renews its certificate. This file is optional.
+    /// The path of the certificate authority's private key, with which the controller renews its certificate. This file
+    /// is optional.
     package var authorityKey: String { "\(self.directory)/ca.key" }
-    /// The path of the private key of the certificate authority that will replace the current one. This file is usually missing or empty.
+    /// The path of the private key of the certificate authority that will replace the current one. This file is usually
+    /// missing or empty.
     var nextAuthorityKey: String { "\(self.directory)/next-ca.key" }
 
     /// Writes a new identity. Throws if the directory already contains one.
@@ -116,7 +118,8 @@ package struct IdentityFiles: Sendable, Hashable {
     /// Whether a certificate with this expiry should be renewed. That is the case in the last third of its lifetime.
     static func isDue(_ expiry: Date, now: Date) -> Bool { expiry < now + ClusterAuthority.year / 3 }
 
-    /// Returns the trusted certificate authority whose private key is in the file at the path `key`. The default path is `authorityKey`.
+    /// Returns the trusted certificate authority whose private key is in the file at the path `key`. The default path
+    /// is `authorityKey`.
     func signer(of cluster: ClusterDescription, key: String? = nil) throws -> ClusterAuthority {
         let path = key ?? self.authorityKey
         guard let text = try? self.read(path), let key = try? PrivateKey(pem: text),

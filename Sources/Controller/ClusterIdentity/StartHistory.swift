@@ -1,7 +1,8 @@
 import FoundationEssentials
 import HoldfastUtilities
 
-/// Records each time that a controller was started, with a random id for each start. A disk that was restored from a copy lacks the later starts, which is how other controllers detect it.
+/// Records each time that a controller was started, with a random id for each start. A disk that was restored from a
+/// copy lacks the later starts, which is how other controllers detect it.
 package struct Starts: Sendable, Hashable, Codable {
     /// The number of ids that are kept.
     package static let limit = 64
@@ -21,7 +22,8 @@ package struct Starts: Sendable, Hashable, Codable {
         self.ids = self.ids.suffix(Self.limit - 1) + [id]
     }
 
-    /// Whether this record continues `earlier`, which means that it contains the last start in `earlier`. Also true if that start is so old that its id is no longer kept.
+    /// Whether this record continues `earlier`, which means that it contains the last start in `earlier`. Also true if
+    /// that start is so old that its id is no longer kept.
     package func follow(_ earlier: Starts) -> Bool {
         guard self.count >= earlier.count else { return false }
         let distance = self.count - earlier.count
@@ -31,12 +33,15 @@ package struct Starts: Sendable, Hashable, Codable {
 
 /// Detects a controller whose disk or virtual machine was set back to an earlier time. Thread-safe.
 ///
-/// Each controller records every time that it is started, and sends this record to the others when they connect. A controller was set back if its record lacks a start that it has reported before, or if its log lacks a committed entry that it has acknowledged before.
+/// Each controller records every time that it is started, and sends this record to the others when they connect. A
+/// controller was set back if its record lacks a start that it has reported before, or if its log lacks a committed
+/// entry that it has acknowledged before.
 package final class StartHistory: Sendable {
     private struct Stored: Codable, Equatable {
         var own = Starts()
         var peers: [String: Starts] = [:]
-        /// For each controller id, the index of the last committed log entry which that controller has reported as stored.
+        /// For each controller id, the index of the last committed log entry which that controller has reported as
+        /// stored.
         var acknowledged: [UInt64: UInt64] = [:]
         /// Why this controller must never run again.
         var refusal: String?
@@ -52,9 +57,11 @@ package final class StartHistory: Sendable {
     private let path: String
     private let state: Locked<State>
 
-    /// Reads the history from a file, which may be missing. Then records that the controller has started again, and saves the file.
+    /// Reads the history from a file, which may be missing. Then records that the controller has started again, and
+    /// saves the file.
     ///
-    /// If the disk is full, the controller runs without recording this start. Throws an error with the code `refused` if the history says that this controller must never run again.
+    /// If the disk is full, the controller runs without recording this start. Throws an error with the code `refused`
+    /// if the history says that this controller must never run again.
     package init(path: String) throws(IdentityError) {
         var stored = Stored()
         if FileManager.default.fileExists(atPath: path) {
@@ -74,10 +81,12 @@ package final class StartHistory: Sendable {
         if (try? self.save()) == nil { self.change { $0.stored = stored } }
     }
 
-    /// The record of this controller's own starts, to send to other controllers. `nil` if no start could be saved so far.
+    /// The record of this controller's own starts, to send to other controllers. `nil` if no start could be saved so
+    /// far.
     package var own: Starts? { self.state.withLock { $0.stored.own.ids.isEmpty ? nil : $0.stored.own } }
 
-    /// Stores the record of starts that the controller `peer` has sent. Returns false, and stores nothing, if it lacks a start that `peer` has reported before. The disk of `peer` was then set back to an earlier time.
+    /// Stores the record of starts that the controller `peer` has sent. Returns false, and stores nothing, if it lacks
+    /// a start that `peer` has reported before. The disk of `peer` was then set back to an earlier time.
     package func accept(_ starts: Starts, from peer: UInt64) -> Bool {
         self.change { state in
             guard state.stored.peers["\(peer)"].map(starts.follow) ?? true else { return false }
@@ -86,14 +95,16 @@ package final class StartHistory: Sendable {
         }
     }
 
-    /// Records that the controller `peer` has stored the committed log entry `index`. `peer` can be this controller itself. The index is written to the file together with the next change of the history.
+    /// Records that the controller `peer` has stored the committed log entry `index`. `peer` can be this controller
+    /// itself. The index is written to the file together with the next change of the history.
     package func record(_ index: UInt64, acknowledgedBy peer: UInt64) {
         self.state.withLock { state in
             state.stored.acknowledged[peer] = max(index, state.stored.acknowledged[peer] ?? 0)
         }
     }
 
-    /// The index of the last committed log entry that the controller `peer` is known to have stored, or 0. `peer` can be this controller itself.
+    /// The index of the last committed log entry that the controller `peer` is known to have stored, or 0. `peer` can
+    /// be this controller itself.
     package func acknowledged(by peer: UInt64) -> UInt64 { self.state.withLock { $0.stored.acknowledged[peer] ?? 0 } }
 
     /// The last committed entry that this controller has acknowledged, according to the other controllers. This
@@ -102,7 +113,8 @@ package final class StartHistory: Sendable {
 
     package func require(_ index: UInt64) { self.state.withLock { $0.requiredIndex = max($0.requiredIndex, index) } }
 
-    /// Wakes the reader of `changes()`, which then saves the history. Use this to save the indexes passed to `record`, which does not wake the reader.
+    /// Wakes the reader of `changes()`, which then saves the history. Use this to save the indexes passed to `record`,
+    /// which does not wake the reader.
     package func requestSave() { self.change { _ in } }
 
     /// Records that this controller must never run again.
@@ -147,7 +159,8 @@ package final class StartHistory: Sendable {
 
 /// The reasons why a controller must never run again.
 ///
-/// Other controllers send these reasons as text when they reject a connection, and the receiver recognizes a reason by its first sentence. So never change the first sentences.
+/// Other controllers send these reasons as text when they reject a connection, and the receiver recognizes a reason by
+/// its first sentence. So never change the first sentences.
 package enum Refusal {
     package static func removed(_ id: UInt64) -> String {
         "controller \(id) must not run: it is not a member of the cluster any more. Disable its unit, and delete its data"
@@ -161,7 +174,8 @@ package enum Refusal {
             + "A damaged or missing starts.json has the same effect"
     }
 
-    /// Searches another controller's error message for a reason why the controller `id` must never run again. Returns nil if there is none.
+    /// Searches another controller's error message for a reason why the controller `id` must never run again. Returns
+    /// nil if there is none.
     package static func find(in message: String, of id: UInt64) -> String? {
         [Self.removed(id), Self.outdated(id)].first { message.contains($0.prefix { $0 != "." }) }
     }

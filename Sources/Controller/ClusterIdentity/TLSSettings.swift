@@ -3,7 +3,8 @@ import NIOSSL
 
 /// What an operator has configured for the certificates that clients see.
 package struct TLSSettings: Sendable, Hashable {
-    /// The path of a file with a certificate from an authority outside the cluster, followed by its intermediate certificates.
+    /// The path of a file with a certificate from an authority outside the cluster, followed by its intermediate
+    /// certificates.
     package var certificate: String?
     package var key: String?
     /// More host names and IP addresses for the controller's own certificate.

@@ -156,7 +156,8 @@ final class Certificate {
     var notBefore: Date { Self.date { ASN1_TIME_to_tm(X509_get0_notBefore(self.pointer), &$0) } }
     var notAfter: Date { Self.date { ASN1_TIME_to_tm(X509_get0_notAfter(self.pointer), &$0) } }
 
-    /// Converts the `tm` that `read` fills in to a date. The parameter is a closure instead of an OpenSSL time, because the Swift type of such a time depends on the version of OpenSSL.
+    /// Converts the `tm` that `read` fills in to a date. The parameter is a closure instead of an OpenSSL time, because
+    /// the Swift type of such a time depends on the version of OpenSSL.
     private static func date(_ read: (inout tm) -> Int32) -> Date {
         var parts = tm()
         // If the time cannot be read, the result is in the year 1899. So a certificate whose end date cannot be read

@@ -6,7 +6,10 @@ public import DependencyEngine
 extension Input where Self == Resource<Leadership> {
     /// Available only while this controller is the leader. So a manifold that needs it runs only on the leader.
     ///
-    /// With `.leadership.deferred`, the manifold runs on all controllers, and its worker can watch the leadership. Without `.deferred`, the worker is asked to stop when this controller loses the leadership. Another controller can become the leader before the worker has stopped. If this is not acceptable, hold a lease and use its fencing token.
+    /// With `.leadership.deferred`, the manifold runs on all controllers, and its worker can watch the leadership.
+    /// Without `.deferred`, the worker is asked to stop when this controller loses the leadership. Another controller
+    /// can become the leader before the worker has stopped. If this is not acceptable, hold a lease and use its fencing
+    /// token.
     public static var leadership: Self { .init("leadership") }
 }
 

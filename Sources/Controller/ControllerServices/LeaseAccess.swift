@@ -4,12 +4,16 @@
 public protocol LeaseAccess: Sendable {
     /// Claims a lease, runs `body`, and then releases the lease. The lease is extended while `body` is running.
     ///
-    /// If the lease cannot be extended, `body` is cancelled before another holder can get the lease. If an operator revokes the lease by force, `body` is cancelled immediately, but another holder can already get the lease. If `body` keeps running after it was cancelled, only the fencing token protects the shared resource.
+    /// If the lease cannot be extended, `body` is cancelled before another holder can get the lease. If an operator
+    /// revokes the lease by force, `body` is cancelled immediately, but another holder can already get the lease. If
+    /// `body` keeps running after it was cancelled, only the fencing token protects the shared resource.
     ///
     /// - Parameters:
     ///   - name: the lease. The name has from 1 to 512 bytes.
-    ///   - holder: the name under which the lease is held. Two calls never hold the lease at the same time, even if they pass the same `holder`.
-    ///   - duration: how long the lease lasts after each extension, from 2 s to 24 h. If this controller fails, another holder can get the lease after this time.
+    ///   - holder: the name under which the lease is held. Two calls never hold the lease at the same time, even if
+    ///     they pass the same `holder`.
+    ///   - duration: how long the lease lasts after each extension, from 2 s to 24 h. If this controller fails, another
+    ///     holder can get the lease after this time.
     ///   - waiting: how long to wait while another holder has the lease. `nil` means no limit, and zero means to try
     ///     only once.
     ///   - body: receives the fencing token, which is larger for each new holder. Send it with each request to the

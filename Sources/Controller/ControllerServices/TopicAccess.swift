@@ -7,7 +7,8 @@ public protocol TopicAccess: Sendable {
     ///
     /// - Parameters:
     ///   - message: up to 64 KiB.
-    ///   - topic: a name of 1 to 200 bytes. All plugins share the topics, so begin the name with the name of your plugin.
+    ///   - topic: a name of 1 to 200 bytes. All plugins share the topics, so begin the name with the name of your
+    ///     plugin.
     /// - Throws: `ControllerServiceError` with the code `notValid` if the message is too large or the topic's name has
     ///   an invalid length.
     func publish(_ message: [UInt8], on topic: String) throws(ControllerServiceError)

@@ -10,7 +10,8 @@ final class ElfFile {
         var isDefined: Bool { self.entry.st_shndx != SHN_UNDEF }
     }
 
-    /// Symbol and library names are truncated to this many bytes, so that a damaged table cannot occupy much memory. All names that the plugin loader looks for are shorter.
+    /// Symbol and library names are truncated to this many bytes, so that a damaged table cannot occupy much memory.
+    /// All names that the plugin loader looks for are shorter.
     private static let longestName = 64
 
     private let handle: OpaquePointer

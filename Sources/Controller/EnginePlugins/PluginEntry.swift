@@ -14,7 +14,8 @@ public final class PluginEntry {
 
     private init(_ plugin: any EnginePlugin.Type) { self.plugin = plugin }
 
-    /// Wraps the plugin's type in an object, and returns a retained pointer to that object. The program that loads the plugin releases it.
+    /// Wraps the plugin's type in an object, and returns a retained pointer to that object. The program that loads the
+    /// plugin releases it.
     public static func answer(_ plugin: any EnginePlugin.Type) -> UnsafeMutableRawPointer {
         Unmanaged.passRetained(PluginEntry(plugin)).toOpaque()
     }

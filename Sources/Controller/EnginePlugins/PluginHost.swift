@@ -3,7 +3,8 @@ import Glibc
 
 /// A program that can load plugins.
 package struct PluginHost: Sendable, Hashable {
-    /// Identifies the build of the program. Each plugin contains the stamp of the build that it was compiled for, and is rejected if the two stamps differ.
+    /// Identifies the build of the program. Each plugin contains the stamp of the build that it was compiled for, and
+    /// is rejected if the two stamps differ.
     package var stamp: PluginStamp
 
     /// Describes a program. Use `current()` for the running one.
@@ -113,7 +114,8 @@ package struct PluginStamp: Sendable, Hashable {
     }
 }
 
-/// The version of the compiler that built this program. Swift code cannot read the exact version, and can only test for a minimum version. So several compiler versions can be reported as the same text.
+/// The version of the compiler that built this program. Swift code cannot read the exact version, and can only test for
+/// a minimum version. So several compiler versions can be reported as the same text.
 enum SwiftToolchain {
     #if compiler(>=6.4)
         static let version = "6.4-or-later"

@@ -25,7 +25,8 @@ package struct PluginLoader: Sendable {
     /// The checksum of the plugin file `name` at the time when it was loaded. Nil if no file with this name was loaded.
     package func loadedChecksum(of name: String) -> UInt64? { self.copies.withLock { $0[name]?.checksum } }
 
-    /// Loads a plugin from an in-memory copy of its file, and returns its main type. A copy is needed because overwriting a loaded file would crash the process.
+    /// Loads a plugin from an in-memory copy of its file, and returns its main type. A copy is needed because
+    /// overwriting a loaded file would crash the process.
     ///
     /// If a file with this name is already loaded, only checks the new version, and returns the type from the version
     /// that is already loaded.
@@ -48,7 +49,8 @@ package struct PluginLoader: Sendable {
         let descriptor =
             dlsym(nil, "memfd_create").map { unsafeBitCast($0, to: Function.self)(name, closeOnExec) } ?? -1
         var isLoaded = false
-        // Keep the descriptor open after a successful load. The system identifies loaded objects by path, and this path contains the descriptor's number, so the number must not be reused.
+        // Keep the descriptor open after a successful load. The system identifies loaded objects by path, and this path
+        // contains the descriptor's number, so the number must not be reused.
         defer { if !isLoaded { close(descriptor) } }
         guard descriptor >= 0, write(descriptor, bytes, bytes.count) == bytes.count else {
             throw .notLoaded("cannot copy it: \(String(cString: strerror(errno)))")

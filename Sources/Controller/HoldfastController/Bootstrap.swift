@@ -33,7 +33,8 @@ package struct Bootstrap: Sendable {
         self.tokensAbove = tokensAbove
     }
 
-    /// The options with which a cluster was created. They are stored in their own file, because the directories of the controllers may since have been moved to other hosts.
+    /// The options with which a cluster was created. They are stored in their own file, because the directories of the
+    /// controllers may since have been moved to other hosts.
     private struct Record: Codable {
         var controllers: [ClusterController]
         var faultInjection: Bool
@@ -115,7 +116,8 @@ package struct Bootstrap: Sendable {
         let lastToken = FencingToken(max(self.tokensAbove, Self.microsecondsSince1970))
         let restored = try self.backup.map { try self.restore($0, tokensAbove: lastToken) }
         var state = restored?.state ?? LeaseState(lastToken: lastToken)
-        // The cursor base is added to the log index in each cursor of a watch. Derive it from the clock, so that it exceeds all cursors of an earlier cluster, unless that cluster wrote 1,024 log entries per microsecond.
+        // The cursor base is added to the log index in each cursor of a watch. Derive it from the clock, so that it
+        // exceeds all cursors of an earlier cluster, unless that cluster wrote 1,024 log entries per microsecond.
         state.beginCluster(cursorBase: Self.microsecondsSince1970 * 1_024, salt: .random(in: .min ... .max))
         let snapshot = state.encodedSnapshot()
         let cluster = try ClusterBootstrap(controllers: self.controllers, model: restored?.model, secret: secret)
@@ -125,7 +127,8 @@ package struct Bootstrap: Sendable {
         return (cluster, lastToken)
     }
 
-    /// Writes `secret.json` and `client.json`, for controllers that start without data and create their cluster themselves. Returns false if these files already exist.
+    /// Writes `secret.json` and `client.json`, for controllers that start without data and create their cluster
+    /// themselves. Returns false if these files already exist.
     package func writeSecret() throws -> Bool {
         try ClusterDescription.validate(self.controllers)
         let (file, addresses) = ("\(self.directory)/secret.json", self.controllers.map(\.address))
@@ -173,7 +176,8 @@ package struct Bootstrap: Sendable {
                 ? "restore it with the release that wrote it, and then upgrade" : "use another backup"
             throw ConfigurationError("\(path) cannot be restored (\(error)): \(remedy)")
         }
-        // The old cluster may have issued more fencing tokens after the backup was made. The new cluster's tokens start at the current time, so they exceed those tokens only if the clock is correct.
+        // The old cluster may have issued more fencing tokens after the backup was made. The new cluster's tokens start
+        // at the current time, so they exceed those tokens only if the clock is correct.
         let isClockValid = Self.microsecondsSince1970 > max(state.lastToken.rawValue, header.seconds * 1_000_000)
         guard isClockValid || self.tokensAbove > state.lastToken.rawValue else {
             throw ConfigurationError(
@@ -181,7 +185,8 @@ package struct Bootstrap: Sendable {
                     + "--tokens-above to a token that the old cluster cannot have reached"
             )
         }
-        // Leave out the old administrator account, because the new cluster's administrator gets a new login token. Also leave out the reserved accounts.
+        // Leave out the old administrator account, because the new cluster's administrator gets a new login token. Also
+        // leave out the reserved accounts.
         let restored = state.restored(tokensAbove: tokensAbove) {
             $0 != ClusterBootstrap.administrator && !$0.hasPrefix(reservedAccountPrefix)
         }
@@ -218,7 +223,8 @@ package struct Bootstrap: Sendable {
         )
     }
 
-    /// The current time, which a new cluster uses as the starting point of its fencing tokens. So its tokens are larger than those of an earlier cluster with the same leases, unless the clock of this machine is wrong.
+    /// The current time, which a new cluster uses as the starting point of its fencing tokens. So its tokens are larger
+    /// than those of an earlier cluster with the same leases, unless the clock of this machine is wrong.
     private static var microsecondsSince1970: UInt64 { UInt64(max(Date().timeIntervalSince1970, 0) * 1_000_000) }
 
     private func makeDirectory(_ path: String) throws {

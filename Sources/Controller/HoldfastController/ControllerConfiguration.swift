@@ -104,12 +104,14 @@ package struct ControllerConfiguration: AgentSettings {
     var dataDirectory: String { self.data.path }
     var identityFiles: IdentityFiles { IdentityFiles(directory: "\(self.dataDirectory)/identity") }
 
-    /// The controllers from the settings, which a controller without data contacts to create or join a cluster. Their ids are only positions in this list, and not the ids that the cluster has assigned.
+    /// The controllers from the settings, which a controller without data contacts to create or join a cluster. Their
+    /// ids are only positions in this list, and not the ids that the cluster has assigned.
     var controllers: [ClusterController] {
         zip(1..., self.addresses).map { ClusterController(id: $0, addresses: $1[...]) }
     }
 
-    /// This controller's entry in `controllers`, found by the setting `address`, or else by the host name. Nil unless exactly one entry matches.
+    /// This controller's entry in `controllers`, found by the setting `address`, or else by the host name. Nil unless
+    /// exactly one entry matches.
     var ownEntry: ClusterController? {
         let name = Self.hostName.prefix { $0 != "." }
         let matches = self.controllers.filter { entry in
@@ -266,7 +268,8 @@ private struct LimitSettings: Codable, Equatable {
         Key("account-memory-bytes", \.accountMemoryBytes, 16 << 20...1 << 40),
         Key("account-waits", \.accountWaits, 1...1_000_000),
         Key("account-leases", \.accountLeases, 1...2_000_000),
-        // SQLite stores at most 10^9 bytes in one value. The maximum stays well below that, because a snapshot is one value, and contains the results of operations in addition to the state.
+        // SQLite stores at most 10^9 bytes in one value. The maximum stays well below that, because a snapshot is one
+        // value, and contains the results of operations in addition to the state.
         Key("state-bytes", \.stateBytes, 1 << 20...512 << 20),
         Key("account-pins", \.accountPins, 1...100_000),
     ]

@@ -18,7 +18,8 @@ package func runController(configurationPath path: String?) async -> Never {
     await process.run {
         let settings: LoadedSettings<ControllerConfiguration> = try process.start(version: programVersion, path: path)
         try await EmptyController.enrolIfNeeded(settings.value, logger: process.logger)
-        // Check and lock the data directory now if it is mounted. Otherwise the worker `data-directory` waits for the mount, and locks the directory then.
+        // Check and lock the data directory now if it is mounted. Otherwise the worker `data-directory` waits for the
+        // mount, and locks the directory then.
         let directory = settings.value.dataDirectory
         do { try DataDirectory(path: directory).checkVersion() } catch { throw ConfigurationError("\(error)") }
         if access("\(directory)/identity", F_OK) == 0 { try await ProcessLock.acquire(directory: directory) }
@@ -45,7 +46,8 @@ private struct ControllerProcess: Supervised {
         return "\(self.agent.settings.value.dataDirectory)/engine.socket"
     }
 
-    /// Returns the controller's health. A controller counts as ready even if the cluster has no leader, because an election may need other controllers that are started later.
+    /// Returns the controller's health. A controller counts as ready even if the cluster has no leader, because an
+    /// election may need other controllers that are started later.
     func status(_ report: EngineReport) async -> AgentHealth {
         let address = await self.control.engine.currentValue(of: .apiServer)?.address
         guard let address, let raft = await self.control.engine.currentValue(of: .raft)?.status else {
@@ -82,7 +84,8 @@ private struct ControllerProcess: Supervised {
         return cause.message
     }
 
-    /// Returns the exit status of the process. A fatal error results in `EX_CONFIG`, because an operator must fix it, unless the error has its own exit status.
+    /// Returns the exit status of the process. A fatal error results in `EX_CONFIG`, because an operator must fix it,
+    /// unless the error has its own exit status.
     func exitStatus(after error: EngineError?) -> Int32 {
         if case .fatal(_, let cause)? = error, !(cause is any ExitStatusError) {
             EX_CONFIG

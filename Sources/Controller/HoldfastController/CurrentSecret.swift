@@ -4,7 +4,8 @@ package import HoldfastClusterIdentity
 import HoldfastLeases
 
 extension ControllerConfiguration {
-    /// Builds the cluster's secret from the data directory. The secret leaves out the administrator login tokens that have been revoked so far, so a cluster that is created from it does not accept them.
+    /// Builds the cluster's secret from the data directory. The secret leaves out the administrator login tokens that
+    /// have been revoked so far, so a cluster that is created from it does not accept them.
     package func currentSecret() throws -> ClusterSecret {
         guard !FirstData(directory: self.dataDirectory).isMissing else {
             throw IdentityError(.missing, "\(self.dataDirectory) has no data: run this on a member of the cluster")
@@ -24,7 +25,8 @@ extension ControllerConfiguration {
         return secret
     }
 
-    /// Returns a warning for each setting about cluster membership that conflicts with the data that this controller has stored.
+    /// Returns a warning for each setting about cluster membership that conflicts with the data that this controller
+    /// has stored.
     func membershipWarnings() -> [String] {
         var warnings: [String] = []
         if self.restoreFrom != nil {
@@ -56,13 +58,15 @@ extension ControllerConfiguration {
         return warnings
     }
 
-    /// Whether the file in the setting `cluster-secret` allows this controller to create a cluster, or to restore one from a backup. Blocks the calling thread.
+    /// Whether the file in the setting `cluster-secret` allows this controller to create a cluster, or to restore one
+    /// from a backup. Blocks the calling thread.
     var secretCanFound: Bool {
         guard let file = self.clusterSecret, let secret = try? ClusterSecret(path: file.path) else { return false }
         return secret.objection(toFounding: self.controllers, fromBackup: self.restoreFrom != nil) == nil
     }
 
-    /// Checks that the file at `path` is a cluster secret with the same certificate authority as this controller. If not, returns the problem and its remedy.
+    /// Checks that the file at `path` is a cluster secret with the same certificate authority as this controller. If
+    /// not, returns the problem and its remedy.
     private func problem(withSecretAt path: String) -> String? {
         // If the data directory is damaged, there is nothing to compare. The workers report that damage when they
         // start.

@@ -14,7 +14,8 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 
-/// Creates or joins a cluster for a controller that has no data yet, before its workers start; see `Enrolment`. Meanwhile, it answers health probes, and the queries of other controllers without data.
+/// Creates or joins a cluster for a controller that has no data yet, before its workers start; see `Enrolment`.
+/// Meanwhile, it answers health probes, and the queries of other controllers without data.
 struct EmptyController: Sendable {
     private static let pause = Duration.milliseconds(500)
 
@@ -28,7 +29,8 @@ struct EmptyController: Sendable {
     private let state = Locked(Enrolment.Answer.State.empty)
     private let reason = Locked("it is asking the other controllers")
 
-    /// If the data directory is empty, creates or joins a cluster, and returns when that has succeeded. Does nothing if the settings name no cluster secret.
+    /// If the data directory is empty, creates or joins a cluster, and returns when that has succeeded. Does nothing if
+    /// the settings name no cluster secret.
     static func enrolIfNeeded(_ settings: ControllerConfiguration, logger: Logger) async throws {
         let data = FirstData(directory: settings.dataDirectory)
         guard data.isMissing || data.isUnfinished else {
@@ -56,7 +58,8 @@ struct EmptyController: Sendable {
 
     /// Throws if an environment variable looks like a misspelling of `HOLDFASTD_RESTORE_FROM`.
     ///
-    /// The usual warning about unknown variables is not enough, because the controller would create an empty cluster instead of restoring the backup.
+    /// The usual warning about unknown variables is not enough, because the controller would create an empty cluster
+    /// instead of restoring the backup.
     private static func rejectMisspeltRestore() throws(ConfigurationError) {
         let correct = "HOLDFASTD_RESTORE_FROM"
         for name in AgentProcess.initialEnvironment.keys.sorted()
@@ -98,7 +101,8 @@ struct EmptyController: Sendable {
     private func attempt(toFill data: FirstData, asking known: inout [ClusterController]) async throws -> String? {
         let (asked, list) = (known, self.settings.controllers)
         let (answers, problems) = await self.ask(asked)
-        // Also query the cluster members that the other controllers have listed in their answers. If the cluster has grown, its leader can be missing from this controller's settings.
+        // Also query the cluster members that the other controllers have listed in their answers. If the cluster has
+        // grown, its leader can be missing from this controller's settings.
         var seen: Set<String> = []
         known = (list + answers.filter { $0 == $1.address }.values.flatMap(\.members)).filter {
             seen.insert($0.address).inserted
@@ -178,7 +182,8 @@ struct EmptyController: Sendable {
 
     private func listen(on address: HostAndPort, socket: Int32? = nil) async throws -> HTTPServer {
         let handler = EnrolmentHandler { self.description }
-        // Also present the external certificate that the operator has configured. Otherwise a client that trusts only that certificate could not receive the response that redirects it to another controller.
+        // Also present the external certificate that the operator has configured. Otherwise a client that trusts only
+        // that certificate could not receive the response that redirects it to another controller.
         _ = try? self.identity.certificates.apply(self.settings.tls, now: Date())
         return try await HTTPServer.bind(
             host: address.host,

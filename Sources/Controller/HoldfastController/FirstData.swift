@@ -10,7 +10,8 @@ import HoldfastResources
 struct FirstData {
     let directory: String
 
-    /// The path of a staging folder. It holds a complete set of new files until `finish` has moved them into the data directory.
+    /// The path of a staging folder. It holds a complete set of new files until `finish` has moved them into the data
+    /// directory.
     private var complete: String { "\(self.directory)/first-data" }
     private var scratch: String { "\(self.complete).tmp" }
 
@@ -24,7 +25,8 @@ struct FirstData {
 
     var isUnfinished: Bool { access(self.complete, F_OK) == 0 }
 
-    /// - Parameter body: receives the path of a temporary folder, writes files below it, and returns the subfolder with the new data.
+    /// - Parameter body: receives the path of a temporary folder, writes files below it, and returns the subfolder with
+    ///   the new data.
     func write(_ body: (String) throws -> String) throws {
         try? FileManager.default.removeItem(atPath: self.scratch)
         let data = try body(self.scratch)

@@ -9,11 +9,13 @@ extension ControllerConfiguration {
     /// it is.
     package func readinessProblem() async throws -> String? {
         var tls = TLSConfiguration.makeClientConfiguration()
-        // Skip the certificate check. The request contains no secret, and a controller without data has no files against which its certificate could be checked.
+        // Skip the certificate check. The request contains no secret, and a controller without data has no files
+        // against which its certificate could be checked.
         (tls.certificateVerification, tls.trustRoots) = (.none, .certificates([]))
         let context = try NIOSSLContext(configuration: tls)
         do {
-            // This client asks for a WebSocket upgrade. On the path `/ready`, the server ignores that and sends an ordinary HTTP response.
+            // This client asks for a WebSocket upgrade. On the path `/ready`, the server ignores that and sends an
+            // ordinary HTTP response.
             _ = try await RPCClient.connect(
                 host: ["::", "0.0.0.0"].contains(self.listen.host) ? "127.0.0.1" : self.listen.host,
                 port: self.listen.port,

@@ -13,7 +13,8 @@ import HoldfastUtilities
 // Commands for the data directory of a stopped controller. They block the calling thread.
 
 extension ControllerConfiguration {
-    /// Lets the controller start with a data directory that was moved while it was stopped. Without this, the controller would reject the Raft log as a copy.
+    /// Lets the controller start with a data directory that was moved while it was stopped. Without this, the
+    /// controller would reject the Raft log as a copy.
     package func adoptDataDirectory() throws {
         let directory = DataDirectory(path: self.dataDirectory)
         try directory.checkVersion()
@@ -61,7 +62,8 @@ extension ControllerConfiguration {
                 $0.kind == .command && (try? state.apply(entry: $0.payload, answering: false)) != nil
             }
             let models = [remains?.model, cluster?.model].compactMap { $0 }.filter { UUID(uuidString: $0) != nil }
-            // Both the log and `cluster.json` contain the UUID of the model (the set of leases), and either file can be damaged. So prefer a UUID for which the state has leases.
+            // Both the log and `cluster.json` contain the UUID of the model (the set of leases), and either file can be
+            // damaged. So prefer a UUID for which the state has leases.
             guard let model = models.first(where: { !state.list(model: $0, limit: 1).isEmpty }) ?? models.first,
                 snapshot != nil || applied > 0
             else {

@@ -90,7 +90,8 @@ struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations, OperationSen
     }
 
     func watch(prefix: String, _ body: ([ControllerServices.LeaseStatus]) async throws -> Void) async throws {
-        // Start at a position that is older than all stored changes. The first query then returns immediately and reports a gap, so `body` is called with the current list.
+        // Start at a position that is older than all stored changes. The first query then returns immediately and
+        // reports a gap, so `body` is called with the current list.
         var position = WatchCursor(index: 0, offset: 0)
         while true {
             let query = HoldfastResources.WatchQuery(
@@ -171,7 +172,8 @@ struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations, OperationSen
         }
     }
 
-    /// Does nothing. A client uses this call to prevent an abandoned claim from being applied later, but the claims of plugins are short-lived.
+    /// Does nothing. A client uses this call to prevent an abandoned claim from being applied later, but the claims of
+    /// plugins are short-lived.
     func resolve(_ claim: ClaimRequest, timeout: Duration) {}
 
     /// Does nothing, because plugins use only their own controller.

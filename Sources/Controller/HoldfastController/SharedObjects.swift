@@ -5,7 +5,8 @@ import Logging
 
 /// Loads the controller's plugins from the files `NAME.so`.
 struct SharedObjects: SharedObjectLoader {
-    /// The loader, or the reason why this program cannot load shared objects, as in a test. The error is stored instead of thrown, because plugins that are external programs still work.
+    /// The loader, or the reason why this program cannot load shared objects, as in a test. The error is stored instead
+    /// of thrown, because plugins that are external programs still work.
     private let loader: Result<PluginLoader, PluginHostError>
 
     init(logger: Logger) {

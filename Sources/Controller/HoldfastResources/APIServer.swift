@@ -21,5 +21,6 @@ package protocol APIServer: Sendable {
     func acceptPeers(_ acceptor: PeerAcceptor?)
 }
 
-/// The name prefix of accounts that can never log in. Such accounts only record the addresses of removed controllers, or are unused join tokens left over from release 0.8.
+/// The name prefix of accounts that can never log in. Such accounts only record the addresses of removed controllers,
+/// or are unused join tokens left over from release 0.8.
 package let reservedAccountPrefix = "user-join-"

@@ -2,7 +2,8 @@ package import DependencyEngine
 import HoldfastConsensus
 import HoldfastLeases
 
-/// A worker without which the controller cannot grant claims. The dependencies of these workers, such as `operation-hub`, are not listed, because an outage of a dependency also stops a listed worker.
+/// A worker without which the controller cannot grant claims. The dependencies of these workers, such as
+/// `operation-hub`, are not listed, because an outage of a dependency also stops a listed worker.
 package enum EssentialWorker: String, Sendable, CaseIterable {
     case raft
     case apiServer = "apiserver"
@@ -18,7 +19,8 @@ package enum EssentialWorker: String, Sendable, CaseIterable {
 /// An essential worker that has been down for longer than an ordinary restart takes.
 package struct WorkerOutage: Sendable, Equatable {
     package var worker: EssentialWorker
-    /// The leader's id if the outage is on the leader and this controller is a follower. `nil` if the outage is on this controller.
+    /// The leader's id if the outage is on the leader and this controller is a follower. `nil` if the outage is on this
+    /// controller.
     package var leader: UInt64?
     /// Names the worker and the cause. The text contains no error message, because clients can read the text without a
     /// log-in.
@@ -30,7 +32,8 @@ package struct WorkerOutage: Sendable, Equatable {
         self.problem = problem
     }
 
-    /// Whether this outage matters to a controller with this Raft status. For example, a follower does not need the workers that only the leader runs.
+    /// Whether this outage matters to a controller with this Raft status. For example, a follower does not need the
+    /// workers that only the leader runs.
     fileprivate func affects(_ raft: RaftStatus?) -> Bool {
         if let leader = self.leader { return raft?.leader?.id == leader }
         if self.worker.isLeaderDuty { return raft?.role == .leader }
@@ -40,7 +43,8 @@ package struct WorkerOutage: Sendable, Equatable {
 
 /// Whether a controller can grant claims, and the reason if it cannot.
 ///
-/// Only this type makes that decision. `/health`, `holdfast status`, the dashboard, the metrics and systemd's status all use it. So does the code that sends waiting clients to another controller.
+/// Only this type makes that decision. `/health`, `holdfast status`, the dashboard, the metrics and systemd's status
+/// all use it. So does the code that sends waiting clients to another controller.
 package struct ControllerHealth: Sendable, Equatable {
     package enum State: Sendable {
         case serving
@@ -56,9 +60,11 @@ package struct ControllerHealth: Sendable, Equatable {
     package let problem: String?
     /// The outages of this controller's own workers that keep it from serving.
     package let outages: [WorkerOutage]
-    /// Whether calls that wait for a lease or watch for changes fail with `try again`, so that their clients move to another controller.
+    /// Whether calls that wait for a lease or watch for changes fail with `try again`, so that their clients move to
+    /// another controller.
     package let endsWaits: Bool
-    /// Whether operations, such as claims and extensions, fail with `try again`, so that their clients move to another controller.
+    /// Whether operations, such as claims and extensions, fail with `try again`, so that their clients move to another
+    /// controller.
     package let endsOperations: Bool
 
     package var canServe: Bool { self.state == .serving }
@@ -77,14 +83,18 @@ package struct ControllerHealth: Sendable, Equatable {
             self.problem = raft?.health.problem
         }
         self.outages = outages.filter { $0.leader == nil }
-        // A failing leader keeps its waiting clients until there is a new leader, because no other controller could serve them before that. The exception is an outage of a worker that every controller runs, because the other controllers can then serve the clients already.
+        // A failing leader keeps its waiting clients until there is a new leader, because no other controller could
+        // serve them before that. The exception is an outage of a worker that every controller runs, because the other
+        // controllers can then serve the clients already.
         let awaitsSuccessor = raft?.role == .leader && outages.allSatisfy(\.worker.isLeaderDuty)
         self.endsWaits = self.state == .failing && !awaitsSuccessor
-        // If this controller only lacks a leader, let operations wait for an election until their time-out. Sending them elsewhere may not help, because the whole cluster may lack a leader.
+        // If this controller only lacks a leader, let operations wait for an election until their time-out. Sending
+        // them elsewhere may not help, because the whole cluster may lack a leader.
         self.endsOperations = self.endsWaits && (raft?.health != .isolated || !outages.isEmpty)
     }
 
-    /// Computes the current health from the outputs of the workers `raft` and `health-monitor`. Each argument is `nil` while its worker is not running.
+    /// Computes the current health from the outputs of the workers `raft` and `health-monitor`. Each argument is `nil`
+    /// while its worker is not running.
     package init(raft: (any RaftService)?, monitor: Watched<Health>?) {
         self.init(raft: raft?.status, outages: monitor?.current.outages ?? [])
     }

@@ -23,7 +23,8 @@ package struct Health: Sendable {
 
 /// The state of all controllers, their alarms and their history. Thread-safe.
 package protocol ClusterReports: Sendable {
-    /// Waits until the cluster's state is newer than `cursor`, and returns that state as JSON. This takes at most about a second. Returns `nil` if the worker that collects the reports is not running.
+    /// Waits until the cluster's state is newer than `cursor`, and returns that state as JSON. This takes at most about
+    /// a second. Returns `nil` if the worker that collects the reports is not running.
     ///
     /// - Parameter showsErrors: whether alarms contain error messages.
     /// - Parameter showsModel: whether to include the monitored leases of the model with this name.
@@ -32,7 +33,8 @@ package protocol ClusterReports: Sendable {
     /// The current alarms. The parameters are the same as for `next`.
     func alarms(showsErrors: Bool, showsModel: (String) -> Bool) -> [AlarmSummary]
 
-    /// The ids of the followers that could become the leader, because they have reported no problem that would prevent it.
+    /// The ids of the followers that could become the leader, because they have reported no problem that would prevent
+    /// it.
     var possibleLeaders: [UInt64] { get }
     /// The leader's id if it has reported that its worker `raft-forwarder` is down, and otherwise `nil`.
     var leaderWithoutForwarder: UInt64? { get }
@@ -42,6 +44,7 @@ package protocol ClusterReports: Sendable {
     var linkStatuses: [LinkStatus] { get }
     /// The links that are disconnected although the member at the other end is known to be running.
     var brokenLinks: [LinkStatus] { get }
-    /// Describes the missing links to other controllers for operators. `nil` if this controller is connected to all members that are known to be running.
+    /// Describes the missing links to other controllers for operators. `nil` if this controller is connected to all
+    /// members that are known to be running.
     var linkProblem: String? { get }
 }

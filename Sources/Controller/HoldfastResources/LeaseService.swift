@@ -8,13 +8,17 @@ package struct LeaseRecord: Sendable, Hashable {
     package var grant: Grant?
     /// Whether the lease is pinned. A pinned lease does not expire.
     package var isPinned: Bool
-    /// Whether the lease was revoked but is still held. It becomes free when the time that was already granted has passed.
+    /// Whether the lease was revoked but is still held. It becomes free when the time that was already granted has
+    /// passed.
     package var isRevoking = false
-    /// How many candidates (clients that are queued to get the lease) there are. `LeaseService.list` does not count them.
+    /// How many candidates (clients that are queued to get the lease) there are. `LeaseService.list` does not count
+    /// them.
     package var candidates: Int
-    /// The first ten clients that are queued to get the lease. `LeaseService.check` fills this in only if it is asked about at most 64 leases, so that responses stay small.
+    /// The first ten clients that are queued to get the lease. `LeaseService.check` fills this in only if it is asked
+    /// about at most 64 leases, so that responses stay small.
     package var firstCandidates: [RankedCandidate] = []
-    /// When the current holder got the lease, in milliseconds since 1970. `LeaseService.check` sets this only if it is asked about a few leases, and only while the lease's history still contains that time.
+    /// When the current holder got the lease, in milliseconds since 1970. `LeaseService.check` sets this only if it is
+    /// asked about a few leases, and only while the lease's history still contains that time.
     package var start: UInt64?
 
     package init(key: LeaseKey, grant: Grant?, isPinned: Bool, candidates: Int = 0) {
@@ -51,7 +55,9 @@ package enum WaitCondition: Sendable, Hashable {
     case free
     /// The lease is held by this holder. A client that is queued for the lease waits for this condition.
     case held(by: Holder)
-    /// The lease's fencing token is larger than `since`. For a session, its version is compared instead, which comes from the same sequence of numbers. A holder waits for this condition to notice a forced revoke immediately. With `orRevoking`, an ordinary revoke or a request for a hand-over ends the wait too.
+    /// The lease's fencing token is larger than `since`. For a session, its version is compared instead, which comes
+    /// from the same sequence of numbers. A holder waits for this condition to notice a forced revoke immediately. With
+    /// `orRevoking`, an ordinary revoke or a request for a hand-over ends the wait too.
     case changed(since: UInt64, orRevoking: Bool = false)
 
     /// Whether the condition is true for a held lease.
@@ -95,7 +101,8 @@ package protocol LeaseService: Sendable {
     /// Returns up to `query.limit` held or pinned leases, sorted by key. The result is linearizable, like that of
     /// `check`.
     func list(_ query: LeaseQuery, timeout: Duration) async throws -> [LeaseRecord]
-    /// Returns the latest tenures of a lease (the periods in which one holder had it), oldest first. The result is linearizable, like that of `check`.
+    /// Returns the latest tenures of a lease (the periods in which one holder had it), oldest first. The result is
+    /// linearizable, like that of `check`.
     func history(_ key: LeaseKey, timeout: Duration) async throws -> [Tenure]
     /// Calls `completion` when a lease is free, or when `condition` is met.
     ///

@@ -30,7 +30,8 @@ package struct WatchQuery: Sendable, Hashable {
     package var after: WatchCursor?
     /// The maximum number of changes in one answer.
     package var limit: Int
-    /// The last fencing token issued before the watched model was created. Only changes with a larger token are returned, which hides the changes of a removed model with the same UUID.
+    /// The last fencing token issued before the watched model was created. Only changes with a larger token are
+    /// returned, which hides the changes of a removed model with the same UUID.
     package var tokensAbove = FencingToken(0)
 
     package init(namespace: String?, model: String, prefix: String = "", after: WatchCursor? = nil, limit: Int) {

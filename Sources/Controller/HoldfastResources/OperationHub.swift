@@ -17,7 +17,8 @@ package protocol OperationHub: Sendable {
     /// `byteLimit` bytes in total, and all queued reads. The first operation is included even if it is larger than
     /// `byteLimit`.
     ///
-    /// Call this only when the leader is ready to propose another log entry, as `Proposer` decides. The queue estimates the leader's throughput from the time between the calls.
+    /// Call this only when the leader is ready to propose another log entry, as `Proposer` decides. The queue estimates
+    /// the leader's throughput from the time between the calls.
     func nextBatch(limit: Int, byteLimit: Int, now: Uptime) -> SubmissionBatch
     /// The number of queued operations and reads. Cheap to read.
     var count: Int { get }

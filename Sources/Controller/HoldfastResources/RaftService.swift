@@ -21,7 +21,8 @@ package struct RaftStatus: Sendable, Hashable {
     package var isServing: Bool
     /// The version of the accounts in this controller's replica; see `AccountTable.version`.
     package var accountsVersion: UInt64 = 0
-    /// The number that is added to a log index to form the cursor of a watch, so that the cursors of two clusters differ.
+    /// The number that is added to a log index to form the cursor of a watch, so that the cursors of two clusters
+    /// differ.
     package var cursorBase: UInt64 = 0
     /// The position after the last change that this controller has applied.
     package var cursor: WatchCursor { WatchCursor(index: self.cursorBase + self.appliedIndex + 1, offset: 0) }
@@ -60,7 +61,8 @@ package struct LeaseEvents: Sendable {
     /// The position of the log entry for watches: its index plus `LeaseState.cursorBase`.
     package var index: UInt64
     package var events: [LeaseEvent]
-    /// The leases, or their sessions, that this entry has revoked, but that stay held until their granted time has passed.
+    /// The leases, or their sessions, that this entry has revoked, but that stay held until their granted time has
+    /// passed.
     package var revoking: [LeaseKey]
     /// Whether changes that happened before those in `events` may be missing in the stream. This happens if the reader
     /// of the stream was too slow, or if this controller installed a snapshot of the leader. Also true in the first
@@ -110,12 +112,15 @@ package protocol RaftService: Sendable {
     /// If this controller installs a snapshot of the leader, it skips some log entries. Their changes are missing in
     /// the stream. In their place, it contains an element whose `gap` is true.
     ///
-    /// - Parameter handleDirectly: a fast path for elements that arrive while the reader of the stream is waiting. It is called on Raft's event loop, so it must be fast. If it returns true, the element is not added to the stream, and the reader is not woken.
+    /// - Parameter handleDirectly: a fast path for elements that arrive while the reader of the stream is waiting. It
+    ///   is called on Raft's event loop, so it must be fast. If it returns true, the element is not added to the
+    ///   stream, and the reader is not woken.
     func events(handleDirectly: @escaping @Sendable (LeaseEvents) -> Bool) -> AsyncStream<LeaseEvents>
     /// Proposes a log entry so that global time advances. Does nothing on a follower. Also does nothing while another
     /// log entry is being replicated, because that entry advances global time too.
     func tickClock()
-    /// Checks that Raft is not stuck. Returns when Raft's event loop has responded and the current write to the disk has ended, or if Raft has stopped.
+    /// Checks that Raft is not stuck. Returns when Raft's event loop has responded and the current write to the disk
+    /// has ended, or if Raft has stopped.
     func ping() async
     /// The functions for administrators, if this service has them.
     var administration: (any RaftAdministration)? { get }
@@ -140,7 +145,8 @@ package protocol RaftAdministration: Sendable {
     func transferLeadership(to id: UInt64?) async throws(AdministrationError)
     /// Encodes this controller's state. Returns `nil` if it cannot do so at the moment.
     ///
-    /// - Parameter includingUncommitted: whether the backup also includes the log entries that are not known to be committed.
+    /// - Parameter includingUncommitted: whether the backup also includes the log entries that are not known to be
+    ///   committed.
     func backup(includingUncommitted: Bool) async -> StateBackup?
 }
 

@@ -6,7 +6,8 @@ import HoldfastUtilities
 /// A file next to the log that counts the log's committed transactions. Thread-safe. All functions block the calling
 /// thread.
 ///
-/// The count detects lost data, which SQLite does not report: it treats the first damaged frame of its write-ahead log (WAL) as the end of that file. If the log has fewer transactions than the count in this file, it has lost data.
+/// The count detects lost data, which SQLite does not report: it treats the first damaged frame of its write-ahead log
+/// (WAL) as the end of that file. If the log has fewer transactions than the count in this file, it has lost data.
 ///
 /// The file has three slots in separate disk blocks, each with a count and a checksum. New counts are written to one
 /// slot while a second slot is being synced. The third slot was synced earlier and is not being written, so a power cut
@@ -67,7 +68,9 @@ final class CommitCountFile: Sendable {
         [count, crc32(of: [count])].flatMap { withUnsafeBytes(of: $0.bigEndian, Array.init) }
     }
 
-    /// Writes the new number of transactions, after the latest transaction has reached the disk. The count then survives a crash of the process. It survives a power cut only after the next sync, which runs in the background. Throws if this write or an earlier sync has failed.
+    /// Writes the new number of transactions, after the latest transaction has reached the disk. The count then
+    /// survives a crash of the process. It survives a power cut only after the next sync, which runs in the background.
+    /// Throws if this write or an earlier sync has failed.
     ///
     /// - Parameter isUrgent: whether to begin the sync now.
     func record(_ count: UInt64, isUrgent: Bool) throws(LogStoreError) {

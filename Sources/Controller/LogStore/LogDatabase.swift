@@ -195,7 +195,8 @@ struct LogDatabase {
         try self.append(start.entries, at: start.firstIndex)
     }
 
-    /// Increases the counter of how often the log was opened and closed, and returns the new value. Throws if the stored value is less than `expected`, which means that the log was replaced by an older copy.
+    /// Increases the counter of how often the log was opened and closed, and returns the new value. Throws if the
+    /// stored value is less than `expected`, which means that the log was replaced by an older copy.
     func countUse(after expected: UInt64) throws -> UInt64 {
         let uses = try self.database.fetchNumber("SELECT count FROM use") ?? 0
         guard uses >= expected, uses < Int64.max else {
@@ -294,7 +295,8 @@ struct LogDatabase {
 
     // MARK: Detecting lost data
 
-    /// Increases the stored number of transactions, and returns the new number. Also records where the log ends and the vote's checksum, so that `verify(commits:)` can detect an incomplete transaction.
+    /// Increases the stored number of transactions, and returns the new number. Also records where the log ends and the
+    /// vote's checksum, so that `verify(commits:)` can detect an incomplete transaction.
     func countCommit() throws -> UInt64 {
         try self.database.run(
             """
@@ -323,12 +325,14 @@ struct LogDatabase {
         }
     }
 
-    /// The UUID of the model (the set of leases) with which the controller has used this log, or `nil` if none is recorded yet.
+    /// The UUID of the model (the set of leases) with which the controller has used this log, or `nil` if none is
+    /// recorded yet.
     func model() throws -> String? {
         try self.database.fetch("SELECT id FROM model") { try $0.text(at: 0) }
     }
 
-    /// Records the UUID of the model to which the leases in this log belong, or throws if another UUID is recorded. A controller that used the wrong UUID would see all leases as free.
+    /// Records the UUID of the model to which the leases in this log belong, or throws if another UUID is recorded. A
+    /// controller that used the wrong UUID would see all leases as free.
     func require(model: String) throws {
         guard let stored = try self.model() else {
             return try self.database.run("INSERT INTO model VALUES (?)", [.text(model)])

@@ -18,7 +18,9 @@ package struct LogOrigin: Codable {
     }
 
     private let log: FileIdentity
-    /// The inode and creation time of the file that stores this origin. The controller recreates that file whenever it opens or closes the log. So if a backup is copied over the existing files, the value in the backup does not match the file any more.
+    /// The inode and creation time of the file that stores this origin. The controller recreates that file whenever it
+    /// opens or closes the log. So if a backup is copied over the existing files, the value in the backup does not
+    /// match the file any more.
     private let own: FileIdentity
     /// How often the log was opened and closed. The log contains this number too. If the log's number is lower, someone
     /// has overwritten the log with an older copy.

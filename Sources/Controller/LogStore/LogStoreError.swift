@@ -23,7 +23,8 @@ package struct LogStoreError: Error, Sendable, CustomStringConvertible {
         /// A release with another format has written the log.
         case otherSchema
         case corrupt
-        /// The file is a copy, and not the original log that the controller has used. A copy can lack recent votes and entries.
+        /// The file is a copy, and not the original log that the controller has used. A copy can lack recent votes and
+        /// entries.
         case copied
         case diskFull
         /// A read or write failed.

@@ -10,7 +10,8 @@ struct SQLiteError: Error, CustomStringConvertible {
 
 /// An open SQLite database. Use it from one thread at a time.
 ///
-/// This class calls SQLite's C interface directly. The Swift libraries for SQLite import all of Foundation, which would increase the memory of a newly started controller by a quarter.
+/// This class calls SQLite's C interface directly. The Swift libraries for SQLite import all of Foundation, which would
+/// increase the memory of a newly started controller by a quarter.
 final class SQLiteConnection {
     /// The value for a `?` in a statement.
     enum Argument {

@@ -19,14 +19,21 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
         let connection = try SQLiteConnection(path: path)
         // Do not allow other processes to read or write the log. SQLite then also needs no file for shared memory.
         try connection.execute("PRAGMA locking_mode = EXCLUSIVE")
-        // Use pages of 1 KiB. Each commit writes at least two pages, one for the entry and one for the count of commits, so larger pages would wear out the disk. With smaller pages, large entries would need more system calls.
+        // Use pages of 1 KiB. Each commit writes at least two pages, one for the entry and one for the count of
+        // commits, so larger pages would wear out the disk. With smaller pages, large entries would need more system
+        // calls.
         if isNew { try connection.execute("PRAGMA page_size = 1024; PRAGMA journal_mode = WAL") }
         try connection.execute("PRAGMA synchronous = FULL")
-        // By default, Debian's SQLite overwrites deleted entries and snapshots with zeros, which doubles the writes. Avoid that.
+        // By default, Debian's SQLite overwrites deleted entries and snapshots with zeros, which doubles the writes.
+        // Avoid that.
         try connection.execute("PRAGMA secure_delete = FAST")
-        // SQLite first writes changes to a separate file, the write-ahead log (WAL). Later it copies them to the database, which is called a checkpoint. After a checkpoint, SQLite overwrites the WAL, which takes half as long as appending to it. To reach this faster mode soon after opening the log, make a checkpoint after 3 to 4 MB of changes. Keep up to 64 MB of the WAL for reuse.
+        // SQLite first writes changes to a separate file, the write-ahead log (WAL). Later it copies them to the
+        // database, which is called a checkpoint. After a checkpoint, SQLite overwrites the WAL, which takes half as
+        // long as appending to it. To reach this faster mode soon after opening the log, make a checkpoint after 3 to 4
+        // MB of changes. Keep up to 64 MB of the WAL for reuse.
         //
-        // Writes wait during a checkpoint. So `checkpointBytes` depends on the id of the controller. The controllers then make their checkpoints at different times, and a majority can usually still write.
+        // Writes wait during a checkpoint. So `checkpointBytes` depends on the id of the controller. The controllers
+        // then make their checkpoints at different times, and a majority can usually still write.
         let checkpointBytes: UInt64 = (4 << 20) - serverID.rawValue % 7 * (208 << 10)
         let pageSize = try connection.fetchNumber("PRAGMA page_size") ?? 4_096
         try connection.execute(
@@ -115,13 +122,15 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
             if let model { try database.require(model: model) }
             uses = try database.countUse(after: expected)
         }
-        // If the new `LogOrigin` cannot be saved, for example on a full disk, the previous one stays valid. So throw only if there is no previous one.
+        // If the new `LogOrigin` cannot be saved, for example on a full disk, the previous one stays valid. So throw
+        // only if there is no previous one.
         do { try LogOrigin.save(of: self.path, uses: uses) } catch { if expected == 0 { throw error } }
     }
 
     /// Closes the file. Later calls throw, except for `close`.
     package func close() throws(LogStoreError) {
-        // Increase the log's use counter on closing too. A copy that was made while the controller was running then has a lower count, and is recognized as outdated.
+        // Increase the log's use counter on closing too. A copy that was made while the controller was running then has
+        // a lower count, and is recognized as outdated.
         if self.isInUse.exchange(false, ordering: .relaxed) { try? self.countUse() }
         self.commits?.flush()
         try self.perform { try $0.database.close() }
@@ -130,7 +139,8 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
     /// Reads the stored state. Throws if it is damaged, for example if a checksum is wrong or an entry is missing.
     package func load() throws(LogStoreError) -> DurableState { try self.load(keeping: .max) }
 
-    /// Does the same as `load()`, but keeps at most `bytes` of the entries' commands in memory. Older commands stay on the disk.
+    /// Does the same as `load()`, but keeps at most `bytes` of the entries' commands in memory. Older commands stay on
+    /// the disk.
     package func load(keeping bytes: Int) throws(LogStoreError) -> DurableState {
         try self.perform { database throws in try database.load(keeping: bytes) }
     }
@@ -151,7 +161,8 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
         try self.inTransaction { database throws in for write in writes { try database.write(write) } }
     }
 
-    /// Runs `body` in a transaction, commits it, and increases the count of transactions. Tries once more if the disk is full.
+    /// Runs `body` in a transaction, commits it, and increases the count of transactions. Tries once more if the disk
+    /// is full.
     private func inTransaction(isVote: Bool = false, _ body: (LogDatabase) throws -> Void) throws(LogStoreError) {
         try self.perform { database throws in
             var count: UInt64 = 0
@@ -162,7 +173,8 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
             do { try database.database.inTransaction(change) } catch let error as SQLiteError
                 where error.code == SQLITE_FULL
             {
-                // Each change is appended to SQLite's write-ahead log, which needs disk space. After a checkpoint, SQLite overwrites that file instead, so the retry can succeed on a full disk.
+                // Each change is appended to SQLite's write-ahead log, which needs disk space. After a checkpoint,
+                // SQLite overwrites that file instead, so the retry can succeed on a full disk.
                 try database.database.execute("PRAGMA wal_checkpoint(RESTART)")
                 try database.database.inTransaction(change)
             }

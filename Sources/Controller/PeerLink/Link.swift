@@ -15,9 +15,11 @@ final class Link: Sendable {
         var sendQueue = SendQueue()
         /// The connection in use. It is set when both controllers have sent a correct first message (`PeerHello`).
         var channel: (any Channel)?
-        /// Whether the controller with the larger id has opened `channel`. If both controllers connect at once, they keep that connection.
+        /// Whether the controller with the larger id has opened `channel`. If both controllers connect at once, they
+        /// keep that connection.
         var isPreferred = false
-        /// The other controller's record of its starts, from its first message on `channel`. A different record in a later hello shows that it has restarted.
+        /// The other controller's record of its starts, from its first message on `channel`. A different record in a
+        /// later hello shows that it has restarted.
         var peerStarts: Starts?
         /// Whether a write is in progress or scheduled. Messages that are queued in the meantime are sent by later
         /// writes.
@@ -30,12 +32,15 @@ final class Link: Sendable {
         /// The last failure that was logged. If the same failure happens again, it is logged at a lower level.
         var loggedFailure = ""
         var isClosed = false
-        /// How many more quick connection attempts this link may make after a disconnect. A refused attempt shows that the other controller's process has ended. One attempt is not enough, because it can arrive before the kernel has closed the port of that process.
+        /// How many more quick connection attempts this link may make after a disconnect. A refused attempt shows that
+        /// the other controller's process has ended. One attempt is not enough, because it can arrive before the kernel
+        /// has closed the port of that process.
         var probes = 0
         /// The number of connections that were opened so far.
         var connections: UInt64 = 0
 
-        /// Decides whether to use a new connection that the controller with the smaller id has opened. Normally, a connection that the controller with the larger id has opened is preferred.
+        /// Decides whether to use a new connection that the controller with the smaller id has opened. Normally, a
+        /// connection that the controller with the larger id has opened is preferred.
         func needsConnection(after hello: PeerHello, isInitiator: Bool) -> Bool {
             // If the other controller has restarted, the current connection is dead, even if it has not timed out yet.
             if self.channel != nil { return !self.isPreferred || self.peerStarts != hello.starts }
@@ -121,7 +126,8 @@ final class Link: Sendable {
         }
     }
 
-    /// Call this before sending the first message (`PeerHello`) on a connection that this controller has opened. Returns false if the other controller has connected in the meantime, so that this connection is not needed.
+    /// Call this before sending the first message (`PeerHello`) on a connection that this controller has opened.
+    /// Returns false if the other controller has connected in the meantime, so that this connection is not needed.
     func beginHello() -> Bool {
         self.state.withLock { state in
             guard state.channel == nil else { return false }
@@ -175,7 +181,8 @@ final class Link: Sendable {
         let (dropped, level) = self.state.withLock { state -> ([OutgoingMessage], Logger.Level?) in
             // Ignore this if the link already uses another connection, or if the same failure has been handled before.
             guard state.channel.map({ $0 === channel }) ?? state.isConnecting else { return ([], nil) }
-            // Both controllers try to connect, so only the one with the larger id warns about a failed attempt. Both warn if an open connection ends, or if the other controller rejects an attempt as forbidden.
+            // Both controllers try to connect, so only the one with the larger id warns about a failed attempt. Both
+            // warn if an open connection ends, or if the other controller rejects an attempt as forbidden.
             let isRelevant = state.channel != nil || self.hasLargerID || isRefused
             let isNew = reason != state.loggedFailure
             state.probes = state.channel != nil ? 3 : max(state.probes - 1, 0)

@@ -145,7 +145,8 @@ final class LinkHandler: ChannelInboundHandler {
         context.fireChannelInactive()
     }
 
-    /// NIO calls this at the end of every connection. Usually `channelInactive` has already handled the end. But if the connection was closed during the HTTP upgrade, this handler was added too late to receive `channelInactive`.
+    /// NIO calls this at the end of every connection. Usually `channelInactive` has already handled the end. But if the
+    /// connection was closed during the HTTP upgrade, this handler was added too late to receive `channelInactive`.
     func handlerRemoved(context: ChannelHandlerContext) {
         self.end("the connection to another controller was closed", context)
     }
@@ -212,7 +213,9 @@ final class LinkHandler: ChannelInboundHandler {
             if !self.isInitiator { self.sendHello(context) }
         }
         guard isUsed else { return self.end(Self.unneeded, context) }
-        // Raise the read limits. An accepted connection begins with the API server's limits for clients, which allow one small read per iteration of the event loop. With those limits, a busy leader would leave a backlog in the socket, where urgent messages cannot overtake others.
+        // Raise the read limits. An accepted connection begins with the API server's limits for clients, which allow
+        // one small read per iteration of the event loop. With those limits, a busy leader would leave a backlog in the
+        // socket, where urgent messages cannot overtake others.
         let options = context.channel.syncOptions
         try? options?.setOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: Self.readLimit.bytes))
         try? options?.setOption(.maxMessagesPerRead, value: Self.readLimit.count)

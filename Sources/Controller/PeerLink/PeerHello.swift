@@ -12,7 +12,8 @@ struct PeerHello: Hashable, Sendable {
     var sender: UInt64
     /// The id of the controller that the sender wants to reach. It is used to detect wrong addresses.
     var receiver: UInt64
-    /// The record of the latest times that the sender was started, with which the receiver detects an outdated disk. Nil if the sender's disk was too full to save any record.
+    /// The record of the latest times that the sender was started, with which the receiver detects an outdated disk.
+    /// Nil if the sender's disk was too full to save any record.
     var starts: Starts?
     /// The last committed log entry that the receiver has acknowledged to the sender.
     var acknowledged: UInt64 = 0

@@ -120,7 +120,9 @@ package final class PeerLinks: Sendable {
     /// certificate. Call this on the channel's event loop.
     package func accept(_ channel: any Channel, from peer: UInt64) -> EventLoopFuture<Void> {
         let link = self.openLinks.withLock { links in
-            // Accept a controller that is not in the list of members yet. This controller may have missed the log entry that added it, and it may even be the leader by now. Its address is not needed yet, because it reconnects by itself if necessary.
+            // Accept a controller that is not in the list of members yet. This controller may have missed the log entry
+            // that added it, and it may even be the leader by now. Its address is not needed yet, because it reconnects
+            // by itself if necessary.
             if links?[peer] == nil, peer > self.local, !self.members.current.excludes(peer) {
                 links?[peer] = self.makeLink(ClusterController(id: peer, address: ""))
             }
@@ -133,7 +135,8 @@ package final class PeerLinks: Sendable {
     /// Passes the messages of `stream` to `receiver` from now on. If `receiver` is `nil`, the messages are dropped.
     package func receive(_ stream: PeerStream, _ receiver: Receiver?) { self.receivers.set(receiver, for: stream) }
 
-    /// Sets the handler for a controller whose process has probably ended. This is assumed if its connection closes, and an immediate attempt to reconnect is refused. `handler` receives the controller's id, and must not block.
+    /// Sets the handler for a controller whose process has probably ended. This is assumed if its connection closes,
+    /// and an immediate attempt to reconnect is refused. `handler` receives the controller's id, and must not block.
     package func onStoppedPeer(_ handler: @escaping @Sendable (UInt64) -> Void) {
         self.receivers.stoppedPeer.withLock { $0 = handler }
     }

@@ -67,7 +67,8 @@ struct SendQueue {
     static let otherBytesPerWrite = 16 << 10
     /// Raft's messages are added to a write until it has at least this many bytes.
     static let raftBytesPerWrite = 256 << 10
-    /// A full queue still accepts a message that has an `OutgoingMessage.key` and at most this many bytes. So Raft's votes, which are small and rare, are not dropped.
+    /// A full queue still accepts a message that has an `OutgoingMessage.key` and at most this many bytes. So Raft's
+    /// votes, which are small and rare, are not dropped.
     static let smallMessageBytes = 1 << 10
     private static let otherStreams: [PeerStream] = [.leaseRequests, .leaseResponses, .topics, .snapshots]
 
@@ -138,7 +139,9 @@ struct SendQueue {
         return part.count
     }
 
-    /// Call this at the end of a connection. It keeps only the newest message for each `OutgoingMessage.key`, which the next connection sends again from its first byte. Returns the dropped messages. The caller must call their completions.
+    /// Call this at the end of a connection. It keeps only the newest message for each `OutgoingMessage.key`, which the
+    /// next connection sends again from its first byte. Returns the dropped messages. The caller must call their
+    /// completions.
     mutating func disconnect() -> [OutgoingMessage] {
         var dropped: [OutgoingMessage] = []
         for stream in PeerStream.allCases {

@@ -97,7 +97,8 @@ package struct DurableState: Hashable, Sendable {
     /// The index of the first entry. If there are no entries, this is `snapshot.index + 1`.
     package var firstIndex: LogIndex
     package var entries: [Entry]
-    /// The payload sizes in bytes of the oldest `entries`, whose commands the store has left on the disk to save memory. These commands have an empty payload in `entries`. `Node.readEntry` loads them when they are needed.
+    /// The payload sizes in bytes of the oldest `entries`, whose commands the store has left on the disk to save
+    /// memory. These commands have an empty payload in `entries`. `Node.readEntry` loads them when they are needed.
     package var releasedSizes: [Int] = []
 
     package init(term: Term, votedFor: ServerID?, snapshot: Snapshot?, firstIndex: LogIndex, entries: [Entry]) {

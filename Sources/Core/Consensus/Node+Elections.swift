@@ -1,6 +1,8 @@
-// The rules that decide when a node starts an election. They affect only how soon a cluster has a leader. Raft's safety does not depend on them.
+// The rules that decide when a node starts an election. They affect only how soon a cluster has a leader. Raft's safety
+// does not depend on them.
 
-/// Measures the time from appending an entry until this node sees that it is committed. On leaders and followers alike, that is about one network round trip plus the time that a majority needs to write the entry to disk.
+/// Measures the time from appending an entry until this node sees that it is committed. On leaders and followers alike,
+/// that is about one network round trip plus the time that a majority needs to write the entry to disk.
 struct CommitLatency {
     private var pending: (index: LogIndex, since: Milliseconds)?
     private var samples: [Milliseconds] = []
@@ -13,7 +15,8 @@ struct CommitLatency {
         max(self.samples.max() ?? 0, self.pending.map { now - $0.since } ?? 0)
     }
 
-    /// Updates the measurement. Call this after each event. Returns true if the entry that was being timed has now been committed.
+    /// Updates the measurement. Call this after each event. Returns true if the entry that was being timed has now been
+    /// committed.
     mutating func update(lastIndex: LogIndex, commitIndex: LogIndex, hasLeader: Bool, now: Milliseconds) -> Bool {
         if !hasLeader || lastIndex < self.pending?.index ?? 0 { self.pending = nil }
         defer { if hasLeader, self.pending == nil, lastIndex > commitIndex { self.pending = (lastIndex, now) } }
@@ -36,9 +39,12 @@ struct ElectionState {
     var unsavedVotes: [Milliseconds] = []
     /// When the latest write of the term and vote ended.
     var voteSavedAt: Milliseconds?
-    /// How long the latest write of the term and vote took. On a new leader, this is instead the time from the end of that write until the election was won. Reset to zero after a commit.
+    /// How long the latest write of the term and vote took. On a new leader, this is instead the time from the end of
+    /// that write until the election was won. Reset to zero after a commit.
     var voteDuration: Milliseconds = 0
-    /// The schedule for holding pre-votes without waiting for the election time-out. It is set when the leader's process appears to have ended. `next` is the time of the next pre-vote, and `end` is the time at which these early attempts stop.
+    /// The schedule for holding pre-votes without waiting for the election time-out. It is set when the leader's
+    /// process appears to have ended. `next` is the time of the next pre-vote, and `end` is the time at which these
+    /// early attempts stop.
     var early: (next: Milliseconds, end: Milliseconds)?
     /// Whether the leader has requested the current election, to transfer its leadership. The other nodes may then vote
     /// although they still have a leader.
@@ -51,7 +57,9 @@ extension Node {
     /// The configured election time-out, or a longer one while commits are slow or after failed elections.
     package var electionTimeout: Milliseconds {
         let (configured, state) = (self.options.core.electionTimeout, self.election)
-        // Double the time-out for each failed election, which shows as a term without a commit. Do so only if pre-votes are on. Without them, a disconnected node raises its term at every time-out, so terms are no measure of failed elections.
+        // Double the time-out for each failed election, which shows as a term without a commit. Do so only if pre-votes
+        // are on. Without them, a disconnected node raises its term at every time-out, so terms are no measure of
+        // failed elections.
         let terms = self.options.core.preVote ? self.core.term - state.workingTerm : 0
         let doubled = configured << (min(max(terms, 1), 10) - 1)
         let needed = max(doubled, 3 * state.latency.usual, 2 * state.voteDuration)
@@ -71,7 +79,8 @@ extension Node {
         }
         if hasLeader || !self.election.unsavedVotes.isEmpty { self.election.early = nil }
         if self.core.role != .candidate { (self.election.isRequested, self.election.hasWithdrawn) = (false, false) }
-        // During a pre-vote, use the configured time-out instead of the longer, adapted one. Repeating a pre-vote early does no harm, because late replies still count. The exception is a pre-vote that the leader has requested.
+        // During a pre-vote, use the configured time-out instead of the longer, adapted one. Repeating a pre-vote early
+        // does no harm, because late replies still count. The exception is a pre-vote that the leader has requested.
         let isRepeatable = self.core.handle.isInPreVote && !self.election.isRequested
         self.core.handle.setElectionTimeout(isRepeatable ? self.options.core.electionTimeout : self.electionTimeout)
     }
@@ -99,7 +108,9 @@ extension Node {
         if self.core.role != .leader { self.core.handle.delayElectionTimer(by: self.election.voteDuration, now: now) }
     }
 
-    /// Handles the end of a peer's process. If that peer was the leader, this node forgets the leader and schedules pre-votes without waiting for the election time-out. Followers with lower ids start earlier, so that they do not all compete at once.
+    /// Handles the end of a peer's process. If that peer was the leader, this node forgets the leader and schedules
+    /// pre-votes without waiting for the election time-out. Followers with lower ids start earlier, so that they do not
+    /// all compete at once.
     mutating func peerStopped(_ peer: ServerID, now: Milliseconds) {
         guard self.options.core.preVote, self.core.role == .follower, self.core.leader == peer else { return }
         self.core.handle.forgetLeader()
@@ -112,7 +123,9 @@ extension Node {
     mutating func handleElectionMessage(_ message: Message, from peer: ServerID, now: Milliseconds) -> Bool {
         switch message {
         case .timeoutNow(let request) where self.options.core.preVote:
-            // The leader asks this node to take over. Start an ordinary election with a pre-vote, because libraft would skip the pre-vote and raise the term. If this node were disconnected now, that higher term would later force the leader to step down.
+            // The leader asks this node to take over. Start an ordinary election with a pre-vote, because libraft would
+            // skip the pre-vote and raise the term. If this node were disconnected now, that higher term would later
+            // force the leader to step down.
             guard self.core.role == .follower, self.core.leader == peer, request.term == self.core.term,
                 request.lastIndex == self.core.lastIndex
             else { return true }
@@ -136,7 +149,8 @@ extension Node {
         self.actions.append(.send(.requestVote(request), to: peer))
     }
 
-    /// Sends the reply to a vote request. If this node grants a pre-vote to a peer with a smaller id, it gives up its own pre-vote, so that the two candidates do not split the votes.
+    /// Sends the reply to a vote request. If this node grants a pre-vote to a peer with a smaller id, it gives up its
+    /// own pre-vote, so that the two candidates do not split the votes.
     mutating func send(_ result: RequestVoteResult, to peer: ServerID) {
         if result.preVote, result.voteGranted, peer.rawValue < self.server.id.rawValue, !self.election.isRequested {
             self.election.hasWithdrawn = true

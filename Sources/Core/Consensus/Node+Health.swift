@@ -1,7 +1,8 @@
 /// Whether Raft lets a controller serve clients, and why not. `ControllerHealth` adds the state of the other workers.
 package enum NodeHealth: String, Sendable {
     case healthy
-    /// This controller's disk writes are slow, but the other controllers do not commit much sooner. The controller still serves clients.
+    /// This controller's disk writes are slow, but the other controllers do not commit much sooner. The controller
+    /// still serves clients.
     case diskSlow = "disk-slow"
     /// A write to this controller's disk takes much longer than the cluster needs to commit an entry.
     case diskStalled = "disk-stalled"
@@ -31,9 +32,11 @@ struct HealthState {
     static let stalledWrite: Milliseconds = 2_000
     /// A write always counts as stalled after this time, even if commits are slow too.
     static let longestWrite: Milliseconds = 15_000
-    /// After the last slow or stalled write, the disk keeps that status for this long, so that the node's health does not change with each write.
+    /// After the last slow or stalled write, the disk keeps that status for this long, so that the node's health does
+    /// not change with each write.
     static let recovery: Milliseconds = 3_000
-    /// A node is unhealthy if it lags behind the leader, or has no leader, for longer than this time plus two election time-outs.
+    /// A node is unhealthy if it lags behind the leader, or has no leader, for longer than this time plus two election
+    /// time-outs.
     static let longestLag: Milliseconds = 5_000
 
     var slowUntil: Milliseconds = 0
@@ -41,14 +44,17 @@ struct HealthState {
     /// When the latest stalled write began. That write counts as stalled until it ends.
     var stalledStart: Milliseconds?
     var leaderlessSince: Milliseconds?
-    /// An entry that the leader has reported as committed but that this node has not applied yet, and the time of that report.
+    /// An entry that the leader has reported as committed but that this node has not applied yet, and the time of that
+    /// report.
     var missing: (index: LogIndex, since: Milliseconds)?
-    /// Whether this node has applied all entries up to a commit index that the leader has reported. Reset while the node has no leader. See `Node.isCaughtUp`.
+    /// Whether this node has applied all entries up to a commit index that the leader has reported. Reset while the
+    /// node has no leader. See `Node.isCaughtUp`.
     var hasAppliedLeaderCommit = false
 }
 
 extension Node {
-    /// Whether the node is healthy enough to serve clients, and has applied all entries that were committed when it first received a message from the leader.
+    /// Whether the node is healthy enough to serve clients, and has applied all entries that were committed when it
+    /// first received a message from the leader.
     package var isCaughtUp: Bool {
         self.health.canServe && self.hasEnoughVoters
             && (self.core.role == .leader || self.healthState.hasAppliedLeaderCommit)
@@ -83,7 +89,8 @@ extension Node {
         if isStalled { self.resign(now: now) }
     }
 
-    /// Transfers the leadership away from this node, whose disk has stalled. Does so only if the other reachable voters form a majority, and one of them has stored more entries than this node.
+    /// Transfers the leadership away from this node, whose disk has stalled. Does so only if the other reachable voters
+    /// form a majority, and one of them has stored more entries than this node.
     private mutating func resign(now: Milliseconds) {
         guard self.core.role == .leader, now >= self.earliestTransfer else { return }
         let voters = self.configuration.voters.map(\.id)
@@ -94,7 +101,9 @@ extension Node {
         self.transferLeadership(to: nil, now: now)
     }
 
-    /// Whether the node ignores all messages, because its disk has stalled while writing a vote or a snapshot. Replies must wait until a vote is written, so they would pile up in memory. While a snapshot is being written, replies would make the leader send the snapshot again.
+    /// Whether the node ignores all messages, because its disk has stalled while writing a vote or a snapshot. Replies
+    /// must wait until a vote is written, so they would pile up in memory. While a snapshot is being written, replies
+    /// would make the leader send the snapshot again.
     var ignoresMessages: Bool {
         self.health == .diskStalled && (self.installing != nil || !self.election.unsavedVotes.isEmpty)
     }

@@ -1,7 +1,9 @@
 // How a node becomes and stops being the leader.
 
 struct LeadershipTransfer {
-    /// After a failed transfer of leadership, the leader waits this long before it starts another one, whether for an operator or because of a stalled disk. The leader rejects proposals during each transfer, so holders need the pause to extend their leases.
+    /// After a failed transfer of leadership, the leader waits this long before it starts another one, whether for an
+    /// operator or because of a stalled disk. The leader rejects proposals during each transfer, so holders need the
+    /// pause to extend their leases.
     static let pause: Milliseconds = 3_000
 
     /// The peer that must become the next leader. If nil, the node chooses a peer that has the whole log.
@@ -46,7 +48,8 @@ extension Node {
         if isLeader, self.leadership == nil {
             self.leadership = (self.core.term, self.log.lastIndex)
             self.earliestTransfer = now
-            // Record how long the votes took to arrive. The first replies to this new leader will take about as long, so the election time-out must allow for that.
+            // Record how long the votes took to arrive. The first replies to this new leader will take about as long,
+            // so the election time-out must allow for that.
             self.election.voteDuration = now - (self.election.voteSavedAt ?? now)
             // A node that is about to stop can still be elected. It rejects all proposals, so it must not remain the
             // leader.
@@ -54,7 +57,8 @@ extension Node {
         }
     }
 
-    /// Returns why this leader would refuse the event `transferLeadership`, or nil if it would not. A refused request does not interrupt proposals, so callers can repeat it as often as they like.
+    /// Returns why this leader would refuse the event `transferLeadership`, or nil if it would not. A refused request
+    /// does not interrupt proposals, so callers can repeat it as often as they like.
     package func transferRefusal(to target: ServerID?, now: Milliseconds) -> TransferRefusal? {
         guard self.core.role == .leader else { return nil }
         let peers = self.configuration.servers.filter { $0.id != self.server.id && (target == nil || target == $0.id) }

@@ -4,14 +4,17 @@
 /// A change of the cluster's members.
 package struct MemberChange: Hashable, Sendable {
     package enum Kind: Hashable, Sendable {
-        /// Adds a controller with the next unused id. The leader makes the new controller a voter once that controller has received the log.
+        /// Adds a controller with the next unused id. The leader makes the new controller a voter once that controller
+        /// has received the log.
         case add(address: String, peerAddress: String)
-        /// Removes a controller. `isConfirmed` must be true if the controller to remove is reachable and only two voters would remain, because the cluster then stops if either of them fails.
+        /// Removes a controller. `isConfirmed` must be true if the controller to remove is reachable and only two
+        /// voters would remain, because the cluster then stops if either of them fails.
         case remove(ServerID, isConfirmed: Bool)
     }
 
     package var kind: Kind
-    /// The addresses at which the cluster's original controllers accept connections from each other. The initial configuration lacks these addresses, so the first change of the members adds them.
+    /// The addresses at which the cluster's original controllers accept connections from each other. The initial
+    /// configuration lacks these addresses, so the first change of the members adds them.
     package var peerAddresses: [ServerID: String]
 
     package init(_ kind: Kind, peerAddresses: [ServerID: String] = [:]) {
@@ -117,14 +120,16 @@ extension Node {
             !new.servers[$0].isVoter && self.isUpToDate(new.servers[$0].id, now: now)
         }
         guard ready.count >= (new.voters.count == 1 ? 2 : 1), self.prepareChange(now: now) else { return }
-        // Of the new controllers that are ready, choose the one that has sent a message most recently. A controller that has just failed still counts as reachable, and the cluster would stop if it became the second voter.
+        // Of the new controllers that are ready, choose the one that has sent a message most recently. A controller
+        // that has just failed still counts as reachable, and the cluster would stop if it became the second voter.
         func lastContact(_ index: Int) -> Milliseconds { self.contacts[new.servers[index].id] ?? 0 }
         guard let chosen = ready.max(by: { lastContact($0) < lastContact($1) }) else { return }
         new.servers[chosen].isVoter = true
         _ = self.submit(new, now: now)
     }
 
-    /// Returns whether this leader can append a configuration now. A leader must first have committed an entry of its own term. If its log has no such entry, this method appends an empty one and returns false.
+    /// Returns whether this leader can append a configuration now. A leader must first have committed an entry of its
+    /// own term. If its log has no such entry, this method appends an empty one and returns false.
     private mutating func prepareChange(now: Milliseconds) -> Bool {
         guard !self.isDraining, self.leadershipTransfer == nil,
             self.core.configurations.newest.index <= self.appliedIndex
@@ -163,7 +168,9 @@ extension Node {
         server == self.server.id || self.contacts[server].map { $0 + self.electionTimeout > now } ?? false
     }
 
-    /// If `append` begins with a new configuration, returns a heartbeat that tells libraft that the previous configuration is committed. Pass it to libraft before `append`. This is safe, because a leader appends a configuration only after the previous one is committed. See `LibraftWorkarounds.settlePrevious`.
+    /// If `append` begins with a new configuration, returns a heartbeat that tells libraft that the previous
+    /// configuration is committed. Pass it to libraft before `append`. This is safe, because a leader appends a
+    /// configuration only after the previous one is committed. See `LibraftWorkarounds.settlePrevious`.
     mutating func heartbeatThatSettlesChange(before append: AppendEntries) -> AppendEntries? {
         guard append.entries.first?.kind == .configuration, self.core.isOn(.settlePrevious) else { return nil }
         let previous = self.core.configurations.item(at: append.previousIndex).index

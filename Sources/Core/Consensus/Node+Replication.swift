@@ -28,7 +28,8 @@ extension Node {
         self.step(.receive(message, from: server), now: now)
     }
 
-    /// Detects a peer that has lost entries which it had acknowledged, and then transfers the leadership. The peer must keep rejecting these entries for five election time-outs, because a single rejection can be a delayed message.
+    /// Detects a peer that has lost entries which it had acknowledged, and then transfers the leadership. The peer must
+    /// keep rejecting these entries for five election time-outs, because a single rejection can be a delayed message.
     private mutating func checkForLostEntries(_ result: AppendEntriesResult, from peer: ServerID, now: Milliseconds) {
         guard result.term == self.core.term, result.rejectedIndex > 0, result.lastIndex < self.matchIndex(of: peer) ?? 0
         else {
@@ -128,7 +129,9 @@ extension Node {
         }
         for outgoing in update.messages { self.send(outgoing.message, to: outgoing.to, now: now) }
         self.updateLeadership(now: now)
-        // On a follower, do not apply entries here. New entries arrive only with the event `received`, and `handle` first starts writing them and then applies the committed entries. So the disk works while the entries are applied.
+        // On a follower, do not apply entries here. New entries arrive only with the event `received`, and `handle`
+        // first starts writing them and then applies the committed entries. So the disk works while the entries are
+        // applied.
         if update.entries != nil, self.core.role == .follower { return }
         if update.commitIndex != nil { self.applyCommitted(now: now) }
     }
@@ -204,7 +207,8 @@ extension Node {
         self.announceCommit(now: now)
     }
 
-    /// Reads a command from the disk and applies it. This is needed for commands whose payloads were not loaded into memory when the node started.
+    /// Reads a command from the disk and applies it. This is needed for commands whose payloads were not loaded into
+    /// memory when the node started.
     private mutating func replay(_ index: LogIndex, term: Term) {
         do {
             guard let entry = try self.readEntry(index), entry.term == term else {
@@ -222,14 +226,16 @@ extension Node {
     // followers' clients would receive each change up to a heartbeat interval late. So the leader sends an extra
     // message, called an announcement.
 
-    /// Schedules a message that reports the commit index in 1 ms, if a peer has not been sent that index yet. In a busy cluster, the message with the next entry reports the index earlier, so the extra message is not sent.
+    /// Schedules a message that reports the commit index in 1 ms, if a peer has not been sent that index yet. In a busy
+    /// cluster, the message with the next entry reports the index earlier, so the extra message is not sent.
     mutating func scheduleAnnouncement(now: Milliseconds) {
         let (commit, announced) = (self.core.commitIndex, self.announcedCommits)
         let isNeeded = self.sentIndexes.contains { min(commit, $1) > announced[$0] ?? 0 }
         self.announcementTime = isNeeded ? self.announcementTime ?? now + 1 : nil
     }
 
-    /// Reports the commit index with an `AppendEntries` that has no entries. The message goes to each peer that has been sent an entry, but has not been told yet that this entry is committed.
+    /// Reports the commit index with an `AppendEntries` that has no entries. The message goes to each peer that has
+    /// been sent an entry, but has not been told yet that this entry is committed.
     mutating func announceCommit(now: Milliseconds) {
         guard !self.isHalted, now >= self.announcementTime ?? .max else { return }
         let commit = self.core.commitIndex
@@ -248,11 +254,13 @@ extension Node {
 
     // MARK: Sending
 
-    /// Sends a message that `RaftCore` has created. `RaftCore` has no entries and no snapshot data, so the node adds them from its memory. The code that owns the node reads any missing data from the disk; see `Message.lacksData`.
+    /// Sends a message that `RaftCore` has created. `RaftCore` has no entries and no snapshot data, so the node adds
+    /// them from its memory. The code that owns the node reads any missing data from the disk; see `Message.lacksData`.
     private mutating func send(_ message: Message, to peer: ServerID, now: Milliseconds) {
         switch message {
         case .appendEntries(let append) where append.previousIndex == 0 && self.log.firstIndex > 1:
-            // libraft tries to send entry 1 even if a snapshot at index 1 has replaced that entry. Send the snapshot instead.
+            // libraft tries to send entry 1 even if a snapshot at index 1 has replaced that entry. Send the snapshot
+            // instead.
             var snapshot = Snapshot.empty
             snapshot.index = 1
             self.send(InstallSnapshot(term: append.term, snapshot: snapshot), to: peer, now: now)

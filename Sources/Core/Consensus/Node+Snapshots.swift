@@ -96,9 +96,11 @@ extension Node {
         return count
     }
 
-    /// Frees the data of the snapshot and the payloads of old applied commands, which only peers that are far behind need. Payloads of up to a quarter of `NodeOptions.trailingBytes` stay in memory.
+    /// Frees the data of the snapshot and the payloads of old applied commands, which only peers that are far behind
+    /// need. Payloads of up to a quarter of `NodeOptions.trailingBytes` stay in memory.
     ///
-    /// Afterwards, the node can return messages whose `lacksData` is true. Before sending such a message, the caller must wait for all earlier writes, and then read the missing data from the log store.
+    /// Afterwards, the node can return messages whose `lacksData` is true. Before sending such a message, the caller
+    /// must wait for all earlier writes, and then read the missing data from the log store.
     package mutating func releaseMemory() {
         self.log.releaseMemory(upTo: self.appliedIndex, keeping: self.options.trailingBytes / 4)
     }
@@ -115,9 +117,11 @@ extension Node {
     }
 }
 
-/// The snapshots that this node is sending to peers. Each peer receives at most one snapshot at a time. A transfer has no time limit, because on a slow link, a retry would only compete with the transfer that is still running.
+/// The snapshots that this node is sending to peers. Each peer receives at most one snapshot at a time. A transfer has
+/// no time limit, because on a slow link, a retry would only compete with the transfer that is still running.
 ///
-/// A peer rejects heartbeats until it has received the whole snapshot. After each rejection, `RaftCore` asks this node to send the snapshot again. The node ignores these repeated requests.
+/// A peer rejects heartbeats until it has received the whole snapshot. After each rejection, `RaftCore` asks this node
+/// to send the snapshot again. The node ignores these repeated requests.
 struct SnapshotTransfers {
     /// For each peer, the index of the snapshot that it is receiving. If the peer has not acknowledged the snapshot at
     /// the time `expiry`, the node can send the snapshot again. The time is `.max` until the driver has sent the last

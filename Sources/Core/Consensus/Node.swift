@@ -21,7 +21,9 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     package internal(set) var rejectedEvents: UInt64 = 0
     package internal(set) var health = NodeHealth.healthy
 
-    /// Reads an entry from the disk. The node's owner must set this if it has left payloads on the disk at the start; see `DurableState.releasedSizes`. The node then reads those entries one at a time when it applies them, and returns the action `replayed` instead of their outputs.
+    /// Reads an entry from the disk. The node's owner must set this if it has left payloads on the disk at the start;
+    /// see `DurableState.releasedSizes`. The node then reads those entries one at a time when it applies them, and
+    /// returns the action `replayed` instead of their outputs.
     package var readEntry: @Sendable (LogIndex) throws -> Entry? = { _ in nil }
 
     var healthState = HealthState()
@@ -49,7 +51,8 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     var appliedIndex: LogIndex
     /// The change of the members that this leader has appended but not applied yet.
     var pendingChange: (index: LogIndex, tag: UInt64)?
-    /// The peers that seem to have lost entries, because they reject entries that they acknowledged earlier. The value is the time of the first such rejection.
+    /// The peers that seem to have lost entries, because they reject entries that they acknowledged earlier. The value
+    /// is the time of the first such rejection.
     var forgetfulPeers: [ServerID: Milliseconds] = [:]
     /// A snapshot from the leader that is being written to the disk, and the state that was decoded from it. Nil if
     /// there is none. During the write, the node applies no entries.
@@ -61,9 +64,11 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     var hasTakenSnapshot = false
     /// The value of `machine.size` when the last snapshot was taken or restored.
     var sizeInSnapshot: Int
-    /// The current measuring period, which lasts `NodeOptions.quietPeriod`: when it ends, and how many payload bytes the node has applied in it. The node uses this to detect that the cluster is nearly idle.
+    /// The current measuring period, which lasts `NodeOptions.quietPeriod`: when it ends, and how many payload bytes
+    /// the node has applied in it. The node uses this to detect that the cluster is nearly idle.
     var period: (end: Milliseconds, bytes: Int)
-    /// Whether the node takes its next snapshot early to free memory, because the cluster was nearly idle; see `NodeOptions.quietPeriod`.
+    /// Whether the node takes its next snapshot early to free memory, because the cluster was nearly idle; see
+    /// `NodeOptions.quietPeriod`.
     package internal(set) var freesMemory = false
     /// The term in which this node is the leader, and the last index of its log when it was elected. Nil if this node
     /// is not the leader.
@@ -134,9 +139,12 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
         return self.finish(now: now)
     }
 
-    /// Handles one event and returns the actions that the caller must carry out. `now` must not be earlier than in the previous call.
+    /// Handles one event and returns the actions that the caller must carry out. `now` must not be earlier than in the
+    /// previous call.
     ///
-    /// - Parameter beginWrite: lets the caller start writing received entries to the disk while the node applies earlier entries. Return true if you have started the write. The node then leaves that `write` out of the returned actions.
+    /// - Parameter beginWrite: lets the caller start writing received entries to the disk while the node applies
+    ///   earlier entries. Return true if you have started the write. The node then leaves that `write` out of the
+    ///   returned actions.
     package mutating func handle(
         _ event: NodeEvent,
         now: Milliseconds,

@@ -10,7 +10,8 @@ package enum NodeEvent: Sendable {
     case written(WriteTicket)
     /// The oldest unfinished `saveTermAndVote` is on the disk.
     case voteSaved
-    /// The connection to this peer was closed, and the peer's host refuses new connections. So the peer's process has probably ended.
+    /// The connection to this peer was closed, and the peer's host refuses new connections. So the peer's process has
+    /// probably ended.
     case peerStopped(ServerID)
     /// A write to the disk has failed. The node halts, because the contents of the disk are now unknown.
     case writeFailed(String)
@@ -44,10 +45,13 @@ package struct WriteTicket: Hashable, Comparable, Sendable {
     package static func < (left: WriteTicket, right: WriteTicket) -> Bool { left.rawValue < right.rawValue }
 }
 
-/// An action that a `Node` returns. The code that owns the node, its driver, must carry out all actions. It must begin them in the order in which they were returned, with two exceptions:
+/// An action that a `Node` returns. The code that owns the node, its driver, must carry out all actions. It must begin
+/// them in the order in which they were returned, with two exceptions:
 ///
-/// - For `takeSnapshot`, the driver must copy the state before it passes the next event, even if earlier actions still wait for the disk.
-/// - While `Node.health` is `diskStalled`, the driver may report results and the loss of leadership before an earlier `saveTermAndVote` has finished.
+/// - For `takeSnapshot`, the driver must copy the state before it passes the next event, even if earlier actions still
+///   wait for the disk.
+/// - While `Node.health` is `diskStalled`, the driver may report results and the loss of leadership before an earlier
+///   `saveTermAndVote` has finished.
 package enum NodeAction<Output: Sendable>: Sendable {
     /// Write the term and the vote to the disk, and wait for the end of this write before you begin the next action. If
     /// the write fails, drop the waiting actions and pass the event `writeFailed`. Otherwise pass `voteSaved`.
@@ -64,9 +68,11 @@ package enum NodeAction<Output: Sendable>: Sendable {
     case applied(index: LogIndex, tag: UInt64?, Output)
     /// A proposal has failed, or its outcome is unknown.
     case proposalFailed(tag: UInt64, ProposalFailure)
-    /// The change of the members with this tag has ended. The second value is nil if the change was applied, and otherwise the reason for the failure.
+    /// The change of the members with this tag has ended. The second value is nil if the change was applied, and
+    /// otherwise the reason for the failure.
     case changeEnded(tag: UInt64, MemberChangeFailure?)
-    /// A peer no longer has entries that it has acknowledged, so its disk was replaced by an older copy. A leader never sends acknowledged entries again. So this node transfers its leadership, and the new leader sends them.
+    /// A peer no longer has entries that it has acknowledged, so its disk was replaced by an older copy. A leader never
+    /// sends acknowledged entries again. So this node transfers its leadership, and the new leader sends them.
     case peerLostEntries(ServerID)
     /// The role, the term, the leader or `isServing` has changed.
     case statusChanged(NodeStatus)
@@ -190,7 +196,9 @@ package struct NodeOptions: Sendable {
     /// The node takes a snapshot when it has applied this number of entries since the last snapshot. If the last
     /// snapshot was large, the node waits until the new entries have at least a quarter of that snapshot's size.
     package var snapshotThreshold: Int
-    /// Whether the node serves clients while it is the only voter. Set this to false on the controller that creates a cluster of several controllers. If that controller lost its disk before its peers had the log, the peers would create another cluster, which would lack the leases granted so far.
+    /// Whether the node serves clients while it is the only voter. Set this to false on the controller that creates a
+    /// cluster of several controllers. If that controller lost its disk before its peers had the log, the peers would
+    /// create another cluster, which would lack the leases granted so far.
     package var servesAlone = true
     /// The node also takes a snapshot when it has applied this many bytes of entries since the last snapshot. If the
     /// last snapshot was larger than this value, the size of that snapshot is the limit instead.
@@ -203,9 +211,11 @@ package struct NodeOptions: Sendable {
     /// whole snapshot. This value limits their total size in bytes. `RaftCoreOptions.snapshotTrailing` limits their
     /// number. `Node.releaseMemory` keeps a quarter of this size in memory.
     package var trailingBytes: Int
-    /// The length of the periods in which the node measures its activity. After a period with few new entries, the node takes a snapshot if that frees much memory.
+    /// The length of the periods in which the node measures its activity. After a period with few new entries, the node
+    /// takes a snapshot if that frees much memory.
     package var quietPeriod: Milliseconds = 4_000
-    /// The time limit for a transfer of leadership. If the node has raised its election time-out above the configured value, it raises this limit by the same amount.
+    /// The time limit for a transfer of leadership. If the node has raised its election time-out above the configured
+    /// value, it raises this limit by the same amount.
     package var transferTimeout: Milliseconds
     /// How long the node waits for a peer's acknowledgement after a snapshot was sent completely. After this time, it
     /// can send the snapshot again.

@@ -1,8 +1,10 @@
 internal import DequeModule
 
-/// A copy of the log in the memory of a `Node`. It already contains the changes that are still being written to the disk. The node reads entries from this copy, so that it does not wait for the disk.
+/// A copy of the log in the memory of a `Node`. It already contains the changes that are still being written to the
+/// disk. The node reads entries from this copy, so that it does not wait for the disk.
 ///
-/// Old commands may be only on the disk. The node applies such a command with `Node.readEntry`, and the node's owner reads it from the disk before sending it to a peer.
+/// Old commands may be only on the disk. The node applies such a command with `Node.readEntry`, and the node's owner
+/// reads it from the disk before sending it to a peer.
 package struct NodeLog: Sendable {
     /// The newest snapshot. Its data is empty after `releaseMemory`.
     package private(set) var snapshot: Snapshot?
@@ -11,7 +13,8 @@ package struct NodeLog: Sendable {
     /// The index of the first entry, or `lastIndex + 1` if the log has no entries.
     package private(set) var firstIndex: LogIndex
     private var entries: Deque<Entry>
-    /// The original payload sizes of the oldest entries, which `releaseMemory` has processed. The commands among these entries now have an empty payload.
+    /// The original payload sizes of the oldest entries, which `releaseMemory` has processed. The commands among these
+    /// entries now have an empty payload.
     private var releasedSizes = Deque<Int>()
 
     /// The index of the last entry. If no entry follows the snapshot, this is the index of the snapshot.
@@ -19,7 +22,8 @@ package struct NodeLog: Sendable {
 
     /// The total size in bytes of the payloads that are still in memory. Released payloads are only on the disk.
     private(set) var payloadBytes: Int
-    /// The total size of all payloads in bytes, including those that are only on the disk. Computing it iterates over all entries.
+    /// The total size of all payloads in bytes, including those that are only on the disk. Computing it iterates over
+    /// all entries.
     var storedBytes: Int { self.entries.indices.reduce(0) { $0 + self.size(at: self.firstIndex + LogIndex($1)) } }
 
     package init(_ state: DurableState) {
@@ -62,7 +66,8 @@ package struct NodeLog: Sendable {
         self.entries.append(contentsOf: new)
     }
 
-    /// Frees the data of the snapshot. Also frees the payloads of commands, oldest first, until at most `bytes` bytes of payloads remain in memory. Commands after the index `last` are always kept.
+    /// Frees the data of the snapshot. Also frees the payloads of commands, oldest first, until at most `bytes` bytes
+    /// of payloads remain in memory. Commands after the index `last` are always kept.
     mutating func releaseMemory(upTo last: LogIndex, keeping bytes: Int) {
         self.snapshot?.data = []
         while self.payloadBytes > bytes,

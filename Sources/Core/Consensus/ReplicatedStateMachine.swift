@@ -16,7 +16,8 @@ package protocol ReplicatedStateMachine: Sendable {
     /// - Throws: `UnknownFormat` if the command cannot be decoded. The node then halts,
     ///   because it must not skip a command that other controllers can apply.
     mutating func apply(_ payload: [UInt8], needsResults: Bool) throws(UnknownFormat) -> Output
-    /// Whether clients of other controllers are waiting for this output. If so, the leader immediately tells the followers that the command is committed.
+    /// Whether clients of other controllers are waiting for this output. If so, the leader immediately tells the
+    /// followers that the command is committed.
     func isAwaited(_ output: Output) -> Bool
     /// Decodes a snapshot without changing the current state. Throws `UnknownFormat` if only another release can read
     /// the snapshot.

@@ -1,14 +1,16 @@
 import DequeModule
 package import HoldfastUtilities
 
-/// Whether a contender for a lease is waiting for permission to send a claim, has a claim in progress, or neither. `ClaimQueue` grants this permission.
+/// Whether a contender for a lease is waiting for permission to send a claim, has a claim in progress, or neither.
+/// `ClaimQueue` grants this permission.
 package enum ClaimDemand: Sendable, Hashable {
     /// The priority of a contender that waits for permission to send a claim. Earlier cases are served first.
     package enum Rank: Int, Sendable, CaseIterable {
         /// The lease was granted or freed while the contender waited. A grant expires unless the contender confirms it
         /// soon.
         case awaitedLease
-        /// The contender is already in the lease's queue of candidates, and loses its place there unless it repeats its claim soon.
+        /// The contender is already in the lease's queue of candidates, and loses its place there unless it repeats its
+        /// claim soon.
         case candidate
         case newcomer
     }
@@ -19,11 +21,14 @@ package enum ClaimDemand: Sendable, Hashable {
     case inProgress
 }
 
-/// Limits how many contenders of one client have a claim in progress. The permission to send a claim is called a *turn*. Contenders without a turn wait in this queue, where they cause no load.
+/// Limits how many contenders of one client have a claim in progress. The permission to send a claim is called a
+/// *turn*. Contenders without a turn wait in this queue, where they cause no load.
 ///
-/// Without this limit, a burst of claims would fill the sockets and event loops, and delay the client's extensions. Claims with late answers would also be repeated, which adds more load.
+/// Without this limit, a burst of claims would fill the sockets and event loops, and delay the client's extensions.
+/// Claims with late answers would also be repeated, which adds more load.
 ///
-/// This type has no side effects. After each event of a `LeaseHolding`, the caller passes its `claimDemand` to `update`.
+/// This type has no side effects. After each event of a `LeaseHolding`, the caller passes its `claimDemand` to
+/// `update`.
 package struct ClaimQueue<Contender: Hashable & Sendable>: Sendable {
     private var window: AdaptiveWindow
     /// The contenders that may have a claim in progress. The value is true if the contender has not sent its claim yet.
@@ -36,7 +41,8 @@ package struct ClaimQueue<Contender: Hashable & Sendable>: Sendable {
     private var tickets = ClaimDemand.Rank.allCases.map { _ in Deque<Int>() }
     private var lastTicket = 0
 
-    /// - Parameter limits: the range for the number of simultaneous claims. Within this range, the number adapts to how fast the cluster answers; see `AdaptiveWindow`.
+    /// - Parameter limits: the range for the number of simultaneous claims. Within this range, the number adapts to how
+    ///   fast the cluster answers; see `AdaptiveWindow`.
     package init(limits: ClosedRange<Int> = 64...1_024) { self.window = AdaptiveWindow(limits) }
 
     /// Whether the contender may send a claim when it handles its next event.
@@ -44,7 +50,8 @@ package struct ClaimQueue<Contender: Hashable & Sendable>: Sendable {
         self.turns[contender] == true || self.waiting.isEmpty && self.turns.count < self.window.limit
     }
 
-    /// Records the current demand of a contender. Returns the waiting contenders that may now send their claims. The caller must pass `Event.timer` to the `LeaseHolding` of each one.
+    /// Records the current demand of a contender. Returns the waiting contenders that may now send their claims. The
+    /// caller must pass `Event.timer` to the `LeaseHolding` of each one.
     package mutating func update(_ contender: Contender, _ demand: ClaimDemand, now: Uptime) -> [Contender] {
         if let place = self.waiting[contender], demand != .waiting(place.rank) {
             self.waiting[contender] = nil
@@ -61,7 +68,8 @@ package struct ClaimQueue<Contender: Hashable & Sendable>: Sendable {
         return self.beginTurns()
     }
 
-    /// Adjusts the allowed number of simultaneous claims, depending on whether a claim has failed and how long its answer took. Ignores attempts other than claims.
+    /// Adjusts the allowed number of simultaneous claims, depending on whether a claim has failed and how long its
+    /// answer took. Ignores attempts other than claims.
     package mutating func record(_ answer: LeaseHolding.Answer, to attempt: LeaseHolding.Attempt, now: Uptime) {
         switch (attempt.request, answer) {
         case (.claim, .failed), (.standby, .failed): self.window.recordOverload()

@@ -4,7 +4,10 @@ package import HoldfastUtilities
 ///
 /// This type has no side effects. The client library carries out the actions that it returns.
 ///
-/// A search begins when a caller needs a connection and there is none in use. The search tries the addresses in order, and waits briefly for each address before it also tries the next. A handshake continues even if another connection is chosen first, and its connection is kept as a spare for the next search. So a client with a slow link does not need a new handshake after each failure.
+/// A search begins when a caller needs a connection and there is none in use. The search tries the addresses in order,
+/// and waits briefly for each address before it also tries the next. A handshake continues even if another connection
+/// is chosen first, and its connection is kept as a spare for the next search. So a client with a slow link does not
+/// need a new handshake after each failure.
 package struct ControllerSearch: Sendable {
     /// An attempt to connect and log in. It also identifies the resulting connection.
     package struct Dial: Sendable, Hashable {
@@ -19,17 +22,21 @@ package struct ControllerSearch: Sendable {
         case timer
         /// `isShared` is true if the address can lead to several controllers, as that of a load balancer does.
         case connected(Dial, isShared: Bool)
-        /// The connection attempt has failed. `isPermanent` is true if another attempt would fail too, for example because the account's token is wrong.
+        /// The connection attempt has failed. `isPermanent` is true if another attempt would fail too, for example
+        /// because the account's token is wrong.
         case failed(Dial, isPermanent: Bool)
-        /// The answer to `Action.lookUp`. `hasNewAddress` is true if DNS has returned an IP address that this connection attempt does not use.
+        /// The answer to `Action.lookUp`. `hasNewAddress` is true if DNS has returned an IP address that this
+        /// connection attempt does not use.
         case lookedUp(Dial, hasNewAddress: Bool)
         /// The connection cannot be used any more.
         case broken(Dial)
-        /// Switch to another controller, because a call on this connection has failed or its answer is overdue. The connection itself is still open.
+        /// Switch to another controller, because a call on this connection has failed or its answer is overdue. The
+        /// connection itself is still open.
         case leave(Dial)
         /// Connect to this address while calls continue on the current connection, and then use the new one.
         case prefer(String)
-        /// The configuration has changed. Connection attempts in progress are dropped, because they may use an outdated account token.
+        /// The configuration has changed. Connection attempts in progress are dropped, because they may use an outdated
+        /// account token.
         case configured([String], keepsConnections: Bool)
         /// The cluster has reported the addresses of its members.
         case members([String])
@@ -52,7 +59,8 @@ package struct ControllerSearch: Sendable {
     private struct Handshake {
         let dial: Dial
         let start: Uptime
-        /// Whether this handshake is a retry at an address that has already failed in the current search. If so, the search may give up without waiting for the handshake.
+        /// Whether this handshake is a retry at an address that has already failed in the current search. If so, the
+        /// search may give up without waiting for the handshake.
         var isOptional: Bool
         /// Whether DNS has returned new IP addresses for the host since this handshake began.
         var isOutdated = false
@@ -60,7 +68,8 @@ package struct ControllerSearch: Sendable {
         var nextLookUp: Uptime?
     }
 
-    /// How long a search tries an address before it also tries the next. This is also the pause before a failed address is tried again, and between two DNS look-ups during a handshake.
+    /// How long a search tries an address before it also tries the next. This is also the pause before a failed address
+    /// is tried again, and between two DNS look-ups during a handshake.
     private static let delay = Duration.milliseconds(500)
     /// The largest number of handshakes in progress at one address.
     package static let mostHandshakes = 6
@@ -76,17 +85,20 @@ package struct ControllerSearch: Sendable {
     /// progress.
     private var retryTimes: [String: Uptime?]?
     private var preferred: Dial?
-    /// Whether the current connection has failed before, and is in use only because no new handshake had finished. If so, the next new connection replaces it.
+    /// Whether the current connection has failed before, and is in use only because no new handshake had finished. If
+    /// so, the next new connection replaces it.
     private var hasCurrentFailed = false
     private var lastNumber = 0
     private var random: SeededGenerator
-    /// Limits how often the client replaces an open connection through a load balancer in order to reach another controller.
+    /// Limits how often the client replaces an open connection through a load balancer in order to reach another
+    /// controller.
     private var replacements = TokenBucket(capacity: 4, interval: .seconds(2))
     private var nextDial: Uptime?
 
     /// The connection in use.
     package private(set) var current: Dial?
-    /// Whether the latest connection was made through an address that can lead to several controllers, such as that of a load balancer. Nil before the first connection.
+    /// Whether the latest connection was made through an address that can lead to several controllers, such as that of
+    /// a load balancer. Nil before the first connection.
     package private(set) var isShared: Bool?
 
     /// Creates the state before the first connection.
@@ -144,7 +156,8 @@ package struct ControllerSearch: Sendable {
             return (dial == self.current ? self.leave(dial) : []) + [.drop(dial)]
         case .leave(let dial):
             guard dial == self.current else { return [] }
-            // Drop all connections, because a spare connection through a load balancer can lead to the same failed controller. A new handshake succeeds only with a controller that answers.
+            // Drop all connections, because a spare connection through a load balancer can lead to the same failed
+            // controller. A new handshake succeeds only with a controller that answers.
             if self.isShared == true, self.replacements.take(now: now) {
                 return self.leave(dial) + [.drop(dial)] + self.dropConnections { _ in true }
             }
@@ -219,7 +232,8 @@ package struct ControllerSearch: Sendable {
     private mutating func continueSearch(now: Uptime) -> [Action] {
         if let spare = self.spares.first(where: { !$0.hasFailed }) { return self.use(spare.dial) }
         var addresses = self.addresses
-        // If all addresses have failed, also try those that the cluster has reported for its members. They come last, because clients behind a load balancer often cannot reach them.
+        // If all addresses have failed, also try those that the cluster has reported for its members. They come last,
+        // because clients behind a load balancer often cannot reach them.
         if self.haveFailed(addresses) { addresses += self.members.filter { !addresses.contains($0) } }
         if self.haveFailed(addresses), self.spares.isEmpty {
             self.retryTimes = nil
@@ -245,13 +259,15 @@ package struct ControllerSearch: Sendable {
         return self.spares.first.map { actions + self.use($0.dial) } ?? actions
     }
 
-    /// Whether each of the addresses has failed in this search, and all handshakes still in progress at these addresses are retries.
+    /// Whether each of the addresses has failed in this search, and all handshakes still in progress at these addresses
+    /// are retries.
     private func haveFailed(_ addresses: [String]) -> Bool {
         addresses.allSatisfy { self.retryTimes?.keys.contains($0) == true }
             && !self.handshakes.contains { !$0.isOptional && addresses.contains($0.dial.address) }
     }
 
-    /// When the search may begin another handshake at `address`. Nil if waiting alone does not allow one, for example because the current handshake must end first.
+    /// When the search may begin another handshake at `address`. Nil if waiting alone does not allow one, for example
+    /// because the current handshake must end first.
     private func timeOfNextDial(to address: String) -> Uptime? {
         guard let earliest = self.retryTimes?[address, default: .zero] else { return nil }
         let all = self.handshakes.filter { $0.dial.address == address }

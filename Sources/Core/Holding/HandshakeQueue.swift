@@ -2,7 +2,8 @@ import DequeModule
 
 /// Limits how many handshakes the clients of one thread have in progress at one address. This type has no side effects.
 ///
-/// Without this limit, hundreds of simultaneous handshakes would delay the lease extensions on the same thread. On a busy host, the handshakes would all time out and begin again.
+/// Without this limit, hundreds of simultaneous handshakes would delay the lease extensions on the same thread. On a
+/// busy host, the handshakes would all time out and begin again.
 package struct HandshakeQueue<Waiter: Sendable>: Sendable {
     package enum Outcome: Sendable {
         /// The controller has answered, even if it has rejected the log-in.
@@ -22,7 +23,8 @@ package struct HandshakeQueue<Waiter: Sendable>: Sendable {
 
     package init() {}
 
-    /// Adds a handshake, and returns its number and whether it may begin now. If it may not, a later call of `end` returns `waiter` when the handshake may begin or has failed.
+    /// Adds a handshake, and returns its number and whether it may begin now. If it may not, a later call of `end`
+    /// returns `waiter` when the handshake may begin or has failed.
     package mutating func add(_ waiter: Waiter) -> (number: Int, mayBegin: Bool) {
         self.lastNumber += 1
         self.waiting.append((self.lastNumber, waiter))
@@ -31,13 +33,15 @@ package struct HandshakeQueue<Waiter: Sendable>: Sendable {
 
     /// Ends a handshake, and returns the waiters that may begin now.
     ///
-    /// If many handshakes in a row could not reach the address, all waiters are returned as `failed`. Each of them would otherwise wait for the time-outs of the handshakes before it.
+    /// If many handshakes in a row could not reach the address, all waiters are returned as `failed`. Each of them
+    /// would otherwise wait for the time-outs of the handshakes before it.
     package mutating func end(_ number: Int, _ outcome: Outcome) -> (next: [Waiter], failed: [Waiter]) {
         guard self.turns.remove(number) != nil else { return ([], []) }
         switch outcome {
         case .answered:
             self.failuresInARow = 0
-            // Handshakes that began much earlier than this one probably hang, for example because a load balancer has passed them to a frozen controller. They use no processor time, so stop counting them towards the limit.
+            // Handshakes that began much earlier than this one probably hang, for example because a load balancer has
+            // passed them to a frozen controller. They use no processor time, so stop counting them towards the limit.
             self.turns = self.turns.filter { $0 > number - Self.limit }
         case .unreachable:
             self.failuresInARow += 1

@@ -7,24 +7,35 @@ package func safeTime(ofGranted granted: Duration) -> Duration { granted * 0.99 
 
 /// The times at which a client claims and extends a lease.
 package struct HoldingTerms: Sendable, Hashable {
-    /// How long the candidacy of a standby lasts. A standby is a client that has found the same other holder twice in a row; see `LeaseHolding`. The cluster shortens the candidacy when that holder's tenure ends.
+    /// How long the candidacy of a standby lasts. A standby is a client that has found the same other holder twice in a
+    /// row; see `LeaseHolding`. The cluster shortens the candidacy when that holder's tenure ends.
     package static let standbyDuration = Duration.seconds(60)
 
     /// The duration of every extension.
     package let duration: Duration
-    /// The duration that a candidacy requests. A candidacy is a claim that joins the lease's queue of candidates if the lease is held. The duration is short, so that a client that is killed while it waits blocks the lease only briefly.
+    /// The duration that a candidacy requests. A candidacy is a claim that joins the lease's queue of candidates if the
+    /// lease is held. The duration is short, so that a client that is killed while it waits blocks the lease only
+    /// briefly.
     package var claimDuration: Duration
-    /// The duration of a direct claim, which is a claim that does not join the lease's queue of candidates. A claim can be applied after its sender has given up, and then blocks the lease for this long. If the program needs a longer duration, the client extends the lease before the program uses it.
+    /// The duration of a direct claim, which is a claim that does not join the lease's queue of candidates. A claim can
+    /// be applied after its sender has given up, and then blocks the lease for this long. If the program needs a longer
+    /// duration, the client extends the lease before the program uses it.
     package var longestClaim: Duration
-    /// Whether the client sends a direct claim, for the duration `longestClaim`, when the lease may be free. This usually saves an extension, but a direct claim cannot have a priority. If this is false, all claims request `claimDuration`, and the client extends the lease after the grant.
+    /// Whether the client sends a direct claim, for the duration `longestClaim`, when the lease may be free. This
+    /// usually saves an extension, but a direct claim cannot have a priority. If this is false, all claims request
+    /// `claimDuration`, and the client extends the lease after the grant.
     package var claimsDirectly = true
-    /// Whether another client probably holds the lease. If so, the first claim already joins the lease's queue of candidates.
+    /// Whether another client probably holds the lease. If so, the first claim already joins the lease's queue of
+    /// candidates.
     package var expectsOtherHolder = false
-    /// Whether other processes can hold the lease under the same holder name and instance. If so, the client never revokes the lease, because another process may rely on it. The client only leaves the queue of candidates, and lets a granted lease expire.
+    /// Whether other processes can hold the lease under the same holder name and instance. If so, the client never
+    /// revokes the lease, because another process may rely on it. The client only leaves the queue of candidates, and
+    /// lets a granted lease expire.
     package var sharesInstance = false
     /// If the lease cannot be extended, the program is asked to stop this long before the end of the safe time.
     package let grace: Duration
-    /// The time from one extension to the next. The rest of `duration` is a reserve, in which the client can retry during an outage.
+    /// The time from one extension to the next. The rest of `duration` is a reserve, in which the client can retry
+    /// during an outage.
     package let renewAfter: Duration
 
     package init(duration: Duration, grace: Duration? = nil, renewAfter: Duration? = nil) {
@@ -35,10 +46,12 @@ package struct HoldingTerms: Sendable, Hashable {
         self.renewAfter = renewAfter ?? duration / 3
     }
 
-    /// How long a client keeps trying to revoke its lease. This is longer than `duration`, because a lease does not expire while the cluster has no leader.
+    /// How long a client keeps trying to revoke its lease. This is longer than `duration`, because a lease does not
+    /// expire while the cluster has no leader.
     package var longestRelease: Duration { self.duration + .seconds(60) }
 
-    /// A client that waits for another holder's lease switches controllers if its controller has been silent for this long. So the client is connected again before that lease can expire.
+    /// A client that waits for another holder's lease switches controllers if its controller has been silent for this
+    /// long. So the client is connected again before that lease can expire.
     package var longestSilence: Duration { max(self.duration / 3, .seconds(3)) }
 
     /// How long the client waits for the answer to an extension before it also asks another controller. Four attempts

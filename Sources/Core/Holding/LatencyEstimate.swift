@@ -15,7 +15,8 @@ package struct LatencyEstimate: Sendable {
         now - self.lastAnswer < .seconds(30) ? min(self.latest.0, self.latest.1) : .zero
     }
 
-    /// Records the time from an attempt to its answer. Ignores failures, because they can be time-outs. Also ignores the time of an attempt that was sent before the last recorded answer, so that one stall is not measured twice.
+    /// Records the time from an attempt to its answer. Ignores failures, because they can be time-outs. Also ignores
+    /// the time of an attempt that was sent before the last recorded answer, so that one stall is not measured twice.
     package mutating func record(_ answer: LeaseHolding.Answer, sent: Uptime, now: Uptime) {
         if case .failed = answer { return }
         self.lastResult = now

@@ -8,18 +8,24 @@ package import HoldfastUtilities
 /// current controller is only busy. A late answer is still accepted. So neither a frozen controller nor a slow cluster
 /// causes the loss of the lease.
 ///
-/// While another client holds the lease, this client repeats a short *candidacy*: a claim that puts it in the lease's queue of candidates. If two claims in a row return `held` with the same fencing token, this client becomes a *standby*. A standby sends one long candidacy for the other holder's tenure, and few other requests until that tenure ends.
+/// While another client holds the lease, this client repeats a short *candidacy*: a claim that puts it in the lease's
+/// queue of candidates. If two claims in a row return `held` with the same fencing token, this client becomes a
+/// *standby*. A standby sends one long candidacy for the other holder's tenure, and few other requests until that
+/// tenure ends.
 package struct LeaseHolding: Sendable {
     package enum Request: Sendable, Hashable {
         case claim(Duration, asCandidate: Bool)
-        /// Joins the lease's candidates for `HoldingTerms.standbyDuration`, while another holder has the fencing token `token`. If that holder's tenure has already ended, the answer is `notHeld`.
+        /// Joins the lease's candidates for `HoldingTerms.standbyDuration`, while another holder has the fencing token
+        /// `token`. If that holder's tenure has already ended, the answer is `notHeld`.
         case standby(token: UInt64)
         case extend(token: UInt64)
-        /// Ensures that the cluster will not apply the claim of the given attempt in the future. If this succeeds, the answer is `notHeld`.
+        /// Ensures that the cluster will not apply the claim of the given attempt in the future. If this succeeds, the
+        /// answer is `notHeld`.
         case resolve(attempt: Int)
         /// Releases the lease if this client holds it, or else removes this client from the lease's candidates.
         case revoke
-        /// Removes this client from the lease's candidates, if the other holder still has the fencing token `token`. Unlike `revoke`, this request never releases the lease.
+        /// Removes this client from the lease's candidates, if the other holder still has the fencing token `token`.
+        /// Unlike `revoke`, this request never releases the lease.
         case withdraw(token: UInt64)
 
         fileprivate var isStandby: Bool { if case .standby = self { true } else { false } }
@@ -30,7 +36,8 @@ package struct LeaseHolding: Sendable {
         /// Whether the client must stop using the controller of the previous attempt.
         package let needsAnotherController: Bool
         package let timeout: Duration
-        /// Whether the request may be delayed briefly, to be sent together with requests for other leases. This is true for a `standby` request, and for an extension that leaves time for at least two more attempts.
+        /// Whether the request may be delayed briefly, to be sent together with requests for other leases. This is true
+        /// for a `standby` request, and for an extension that leaves time for at least two more attempts.
         package let mayWait: Bool
         package let sent: Uptime
         package let number: Int
@@ -41,7 +48,8 @@ package struct LeaseHolding: Sendable {
         case held(by: String, token: UInt64, isPinned: Bool)
         /// This client does not hold the lease. A successful revoke has this answer too.
         case notHeld
-        /// This client holds the lease, but cannot extend it any more, because an operator or a candidate has requested it.
+        /// This client holds the lease, but cannot extend it any more, because an operator or a candidate has requested
+        /// it.
         case revoking
         case failed(String, retryAfter: Duration? = nil, mayBeApplied: Bool = true)
 
@@ -59,7 +67,8 @@ package struct LeaseHolding: Sendable {
     package enum Wait: Sendable, Hashable {
         /// This client has got the lease as a candidate.
         case granted
-        /// The lease's fencing token has become larger than `since`. If the lease is a session, a version larger than `since` also counts.
+        /// The lease's fencing token has become larger than `since`. If the lease is a session, a version larger than
+        /// `since` also counts.
         case changed(since: UInt64)
     }
 
@@ -84,7 +93,8 @@ package struct LeaseHolding: Sendable {
         case lose(reason: String)
         /// Report to the program that it has not got the lease in time.
         case giveUp
-        /// This is the last action. `isFree` is false if the cluster has not confirmed that this client no longer holds the lease.
+        /// This is the last action. `isFree` is false if the cluster has not confirmed that this client no longer holds
+        /// the lease.
         case end(isFree: Bool)
     }
 
@@ -97,20 +107,26 @@ package struct LeaseHolding: Sendable {
         case ended
     }
 
-    /// The time between two attempts to claim or revoke the lease. It is also the shortest time between two requests to wait for the same event.
+    /// The time between two attempts to claim or revoke the lease. It is also the shortest time between two requests to
+    /// wait for the same event.
     private static let interval = Duration.seconds(1)
-    /// The time between the claims of a waiting client while the lease is pinned. The client must poll, because controllers do not report that a pinned lease has run out of time, or that removing the pin has made a hand-over possible.
+    /// The time between the claims of a waiting client while the lease is pinned. The client must poll, because
+    /// controllers do not report that a pinned lease has run out of time, or that removing the pin has made a hand-over
+    /// possible.
     private static let pinnedInterval = Duration.seconds(5)
-    /// How long after the grant the client asks a controller to report a forced revoke. If the program releases the lease earlier, this request is saved.
+    /// How long after the grant the client asks a controller to report a forced revoke. If the program releases the
+    /// lease earlier, this request is saved.
     private static let watchDelay = Duration.milliseconds(100)
     /// How long a client that does not wait for other holders tries to reach the cluster.
     private static let answerTimeout = Duration.seconds(5)
 
-    /// How long the cluster usually takes to answer this client (`LatencyEstimate.usual`). An unanswered attempt is repeated only after twice this time, or sooner if the lease is close to its end.
+    /// How long the cluster usually takes to answer this client (`LatencyEstimate.usual`). An unanswered attempt is
+    /// repeated only after twice this time, or sooner if the lease is close to its end.
     package var latency = Duration.zero
     /// When the cluster last delivered a result for any lease of this client (`LatencyEstimate.lastResult`).
     package var lastResult = Uptime.zero
-    /// Whether the client's `ClaimQueue` allows this contender to send a claim. Set this before each event. Requests other than claims are not affected.
+    /// Whether the client's `ClaimQueue` allows this contender to send a claim. Set this before each event. Requests
+    /// other than claims are not affected.
     package var mayClaim = true
 
     private let terms: HoldingTerms
@@ -123,11 +139,13 @@ package struct LeaseHolding: Sendable {
     private var attempts = 0
     /// Whether the latest attempt has failed or has no answer yet.
     private var lacksAnswer = false
-    /// Describes the latest attempt. `isRefused` is true if a busy controller has rejected the attempt. `isRetry` is true if the previous attempt had no answer, or failed for another reason than a busy controller.
+    /// Describes the latest attempt. `isRefused` is true if a busy controller has rejected the attempt. `isRetry` is
+    /// true if the previous attempt had no answer, or failed for another reason than a busy controller.
     private var lastAttempt = (sent: Uptime.zero, isRefused: false, isRetry: false)
     /// Whether a claim is due, but `mayClaim` was false.
     private var waitsForTurn = false
-    /// Until this time, an unanswered or failed claim is repeated even if `mayClaim` is false, so that the client quickly finds a working controller.
+    /// Until this time, an unanswered or failed claim is repeated even if `mayClaim` is false, so that the client
+    /// quickly finds a working controller.
     private var turnEnd = Uptime.zero
     /// Whether a controller has reported a change of the lease since the latest answer to a claim or an extension.
     private var isWoken = false
@@ -141,13 +159,17 @@ package struct LeaseHolding: Sendable {
     private var otherTenure: (token: UInt64, answers: Int)?
     /// Whether the cluster has accepted a `standby` request for the tenure in `otherTenure`.
     private var isStandby = false
-    /// Whether the lease may be free or already belong to this client. If so, the client can claim it without joining the queue of candidates.
+    /// Whether the lease may be free or already belong to this client. If so, the client can claim it without joining
+    /// the queue of candidates.
     private var mayBeAvailable: Bool
-    /// The number of the attempt whose direct claim (see `HoldingTerms.longestClaim`) has an unknown outcome. The client must resolve this claim before its final revoke, or the claim could take the lease again afterwards.
+    /// The number of the attempt whose direct claim (see `HoldingTerms.longestClaim`) has an unknown outcome. The
+    /// client must resolve this claim before its final revoke, or the claim could take the lease again afterwards.
     private var unresolvedClaim: Int?
     /// Whether an answer has reported a grant, and no revoke has been answered since.
     private var hasUnrevokedGrant = false
-    /// The attempt number of the last revoke that was sent while a claim had an unknown outcome. That claim may be applied after the revoke. So the success of this revoke, or of an earlier one, does not prove that the lease is free.
+    /// The attempt number of the last revoke that was sent while a claim had an unknown outcome. That claim may be
+    /// applied after the revoke. So the success of this revoke, or of an earlier one, does not prove that the lease is
+    /// free.
     private var lastEarlyRevoke = 0
     private var heldSince = Uptime.zero
     private var safeUntil = Uptime.zero
@@ -174,7 +196,8 @@ package struct LeaseHolding: Sendable {
         self.nextAttempt = now
     }
 
-    /// When the caller must pass the next `Event.timer`. Nil after `Action.end`, and while the contender waits only for `ClaimQueue` to allow its claim.
+    /// When the caller must pass the next `Event.timer`. Nil after `Action.end`, and while the contender waits only for
+    /// `ClaimQueue` to allow its claim.
     package var deadline: Uptime? {
         guard self.phase != .ended else { return nil }
         return [self.waitsForTurn ? nil : self.nextAttempt, self.timeLimit, self.nextWait?.due].compactMap { $0 }.min()
@@ -187,7 +210,8 @@ package struct LeaseHolding: Sendable {
     package var claimDemand: ClaimDemand {
         guard self.phase == .claiming else { return .idle }
         guard self.waitsForTurn else { return self.lacksAnswer ? .inProgress : .idle }
-        // Give claims that fail repeatedly the lowest priority, so that they do not keep other contenders from claiming.
+        // Give claims that fail repeatedly the lowest priority, so that they do not keep other contenders from
+        // claiming.
         if self.backoff.failures > 1 { return .waiting(.newcomer) }
         return .waiting(self.isWoken ? .awaitedLease : self.isCandidate ? .candidate : .newcomer)
     }
@@ -202,7 +226,8 @@ package struct LeaseHolding: Sendable {
         case .waitEnded(let wait, let hasHappened):
             guard wait == self.lastWait?.wait else { break }
             self.lastWait?.isActive = false
-            // The reported change may come from a controller with outdated state. So do not rely on it, but send a claim or an extension now, whose answer has the current state.
+            // The reported change may come from a controller with outdated state. So do not rely on it, but send a
+            // claim or an extension now, whose answer has the current state.
             if hasHappened, wait == self.neededWait {
                 (self.nextAttempt, self.lacksAnswer, self.mayBeAvailable) = (now, false, true)
                 self.isWoken = true
@@ -231,7 +256,8 @@ package struct LeaseHolding: Sendable {
 
     // MARK: Requests
 
-    /// Returns whether the contender may send a claim now, either because `mayClaim` is true or because it repeats a recent claim that has not succeeded.
+    /// Returns whether the contender may send a claim now, either because `mayClaim` is true or because it repeats a
+    /// recent claim that has not succeeded.
     private mutating func takeTurn(now: Uptime) -> Bool {
         if self.lacksAnswer, !self.lastAttempt.isRefused, now < self.turnEnd { return true }
         if self.mayClaim { self.turnEnd = now + Self.answerTimeout }
@@ -242,7 +268,8 @@ package struct LeaseHolding: Sendable {
     /// is only busy, because moving all its leases and waits would add to the load.
     private func suspectsController(now: Uptime) -> Bool {
         guard self.lacksAnswer else { return false }
-        // A recent result for any lease shows that the controller works. Count only results from the second half of the time since the attempt was sent, because the controller may have frozen after an earlier result.
+        // A recent result for any lease shows that the controller works. Count only results from the second half of the
+        // time since the attempt was sent, because the controller may have frozen after an earlier result.
         let deliversResults = now - self.lastResult < (now - self.lastAttempt.sent) / 2
         let isHolder = self.phase != .claiming
         // A holder leaves a controller after repeated rejections, because it has little time and the other controllers
@@ -261,7 +288,8 @@ package struct LeaseHolding: Sendable {
             self.unresolvedClaim = self.attempts + 1
             self.effectiveClaims += 1
         case .claiming:
-            // If grants keep expiring before the client can extend them, the cluster is too slow for short claims, so request more time. Do not send a `standby` request then, because it leads only to a short grant.
+            // If grants keep expiring before the client can extend them, the cluster is too slow for short claims, so
+            // request more time. Do not send a `standby` request then, because it leads only to a short grant.
             let isTooSlow = self.expiredGrants >= 3
             if let tenure = self.otherTenure, tenure.answers >= 2, self.isCandidate, !isTooSlow {
                 (request, mayWait) = (.standby(token: tenure.token), true)
@@ -269,7 +297,8 @@ package struct LeaseHolding: Sendable {
                 break
             }
             let duration = isTooSlow ? self.terms.longestClaim : self.terms.claimDuration
-            // A claim can have a priority only if it joins the queue of candidates. So even a client that does not wait may join the queue. If the lease is held, that client leaves the queue again.
+            // A claim can have a priority only if it joins the queue of candidates. So even a client that does not wait
+            // may join the queue. If the lease is held, that client leaves the queue again.
             request = .claim(duration, asCandidate: self.waiting != .zero || !self.terms.claimsDirectly)
             self.effectiveClaims += 1
             if duration >= self.terms.longestClaim { self.mayHaveLongGrant = true }
@@ -284,7 +313,8 @@ package struct LeaseHolding: Sendable {
             guard let tenure = self.otherTenure else { return nil }
             request = self.unresolvedClaim.map { .resolve(attempt: $0) } ?? .withdraw(token: tenure.token)
         case .releasing:
-            // Normally, resolve a claim with an unknown outcome before the revoke. But if the lease was granted, revoke first, because an overloaded cluster may reject the resolve, and the lease would stay held.
+            // Normally, resolve a claim with an unknown outcome before the revoke. But if the lease was granted, revoke
+            // first, because an overloaded cluster may reject the resolve, and the lease would stay held.
             request = self.hasUnrevokedGrant ? .revoke : self.unresolvedClaim.map { .resolve(attempt: $0) } ?? .revoke
             if request == .revoke, self.unresolvedClaim != nil { self.lastEarlyRevoke = self.attempts + 1 }
         case .ended: return nil
@@ -386,7 +416,8 @@ package struct LeaseHolding: Sendable {
             return [.lose(reason: reason)] + self.end(isFree: true)
         case (.held(_, let token, let isPinned), _): self.foundOtherHolder(token, isPinned: isPinned, attempt, now: now)
         case (_, .claiming) where attempt.request.isStandby:
-            // The other holder's tenure has ended, so the cluster shortens this client's long candidacy. Claim again now.
+            // The other holder's tenure has ended, so the cluster shortens this client's long candidacy. Claim again
+            // now.
             self.forgetOtherTenure()
             self.nextAttempt = now
         default:
@@ -400,7 +431,8 @@ package struct LeaseHolding: Sendable {
         (self.phase, self.isHeldByOther, self.mayBeAvailable) = (.claiming, true, false)
         let answers = self.otherTenure.map { $0.token == token ? $0.answers : 0 } ?? 0
         self.otherTenure = (token, answers + 1)
-        // If this client is now among the lease's candidates, repeat the claim before the candidacy expires. Otherwise, claim again at once to become a candidate.
+        // If this client is now among the lease's candidates, repeat the claim before the candidacy expires. Otherwise,
+        // claim again at once to become a candidate.
         (self.isCandidate, self.isStandby, self.nextAttempt) =
             switch attempt.request {
             case .standby where isPinned: (true, true, attempt.sent + Self.pinnedInterval)
@@ -410,7 +442,8 @@ package struct LeaseHolding: Sendable {
             }
     }
 
-    /// Forgets the other holder, so that the client sends short claims again. A former standby also stops counting as a candidate, so that it waits for no event until a claim has returned the new holder.
+    /// Forgets the other holder, so that the client sends short claims again. A former standby also stops counting as a
+    /// candidate, so that it waits for no event until a claim has returned the new holder.
     private mutating func forgetOtherTenure() {
         if self.isStandby { self.isCandidate = false }
         (self.otherTenure, self.isStandby) = (nil, false)
@@ -465,7 +498,8 @@ package struct LeaseHolding: Sendable {
     /// When the client stops waiting for the lease, or stops trying to revoke it.
     private var timeLimit: Uptime? {
         switch self.phase {
-        // If other processes share the holder name and instance, this client cannot revoke a lease that is granted after it has given up. So it waits longer for the answer to its claim.
+        // If other processes share the holder name and instance, this client cannot revoke a lease that is granted
+        // after it has given up. So it waits longer for the answer to its claim.
         case .claiming where self.terms.sharesInstance && self.unresolvedClaim == self.attempts:
             self.waiting.map { self.start + $0 + Self.answerTimeout }
         case .claiming where self.isHeldByOther: self.waiting.map { self.start + $0 }
@@ -486,7 +520,8 @@ package struct LeaseHolding: Sendable {
         } else {
             (self.nextAttempt, self.lacksAnswer) = (now, false)
         }
-        // Keep trying to revoke for a long time only if the cluster may have granted the lease for a long duration. Otherwise try for two seconds, because a short claim blocks the lease for only a few seconds anyway.
+        // Keep trying to revoke for a long time only if the cluster may have granted the lease for a long duration.
+        // Otherwise try for two seconds, because a short claim blocks the lease for only a few seconds anyway.
         self.phase = .releasing(
             until: now + (self.hasRequestedLongGrant ? self.terms.longestRelease : .seconds(2))
         )

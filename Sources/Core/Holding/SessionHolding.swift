@@ -7,17 +7,22 @@ package import HoldfastUtilities
 /// This type has no side effects. The client library and the simulator carry out the actions and the attempts that it
 /// returns.
 ///
-/// All claims and revokes of a session use the same holder name and instance. So the cluster cannot tell a delayed operation from a new one, and a delayed operation could affect a later tenure of the same lease. Therefore each lease has at most one operation in flight, and an operation with an unknown outcome is resolved before the next one is sent.
+/// All claims and revokes of a session use the same holder name and instance. So the cluster cannot tell a delayed
+/// operation from a new one, and a delayed operation could affect a later tenure of the same lease. Therefore each
+/// lease has at most one operation in flight, and an operation with an unknown outcome is resolved before the next one
+/// is sent.
 package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
     package typealias Answer = LeaseHolding.Answer
 
     package enum Request: Sendable, Hashable {
         case claim
-        /// Releases the lease if it has the fencing token `token`. With nil, releases the lease whatever its token is, or removes the session from the lease's candidates.
+        /// Releases the lease if it has the fencing token `token`. With nil, releases the lease whatever its token is,
+        /// or removes the session from the lease's candidates.
         case revoke(token: UInt64?)
         /// Ensures that the lease's latest claim or revoke is not applied later. Success has the answer `notHeld`.
         case resolve
-        /// Asks whether the session still holds the lease with this fencing token. The answer is `granted`, `revoking` or `notHeld`.
+        /// Asks whether the session still holds the lease with this fencing token. The answer is `granted`, `revoking`
+        /// or `notHeld`.
         case confirm(token: UInt64)
     }
 
@@ -31,7 +36,8 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         let session: Extension
     }
 
-    /// The result of a claim or an extension of the session itself: until when the session is safe, and its version. The version increases whenever the session loses a lease that the holder has not revoked.
+    /// The result of a claim or an extension of the session itself: until when the session is safe, and its version.
+    /// The version increases whenever the session loses a lease that the holder has not revoked.
     package struct Extension: Sendable {
         let safeUntil: Uptime
         let version: UInt64
@@ -97,7 +103,8 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
 
     private enum Activity: Equatable {
         case idle
-        /// The lease waits in a queue to send a request. Elements of that queue with another `number` are outdated, and are skipped.
+        /// The lease waits in a queue to send a request. Elements of that queue with another `number` are outdated, and
+        /// are skipped.
         case queued(number: Int)
         case inFlight(number: Int)
         case waiting(number: Int, since: Uptime)
@@ -225,7 +232,8 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         }
     }
 
-    /// Queues the next request that a lease needs, and cancels any pause. Removes the lease's entry if nothing is left to do. The lease must have no operation in flight.
+    /// Queues the next request that a lease needs, and cancels any pause. Removes the lease's entry if nothing is left
+    /// to do. The lease must have no operation in flight.
     private mutating func queueNextRequest(_ key: Key) {
         guard var entry = self.entries[key] else { return }
         if case .pausing(let timer) = entry.activity { self.timers.cancel(timer) }
@@ -275,7 +283,8 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         guard let entry = self.entries[key], let use = entry.use else { return }
         self.setUse(of: key, to: nil)
         if case .held(let token, _) = use {
-            // For a held lease, only a `confirm` request can be in flight. Its answer no longer matters, so the revoke need not wait for it.
+            // For a held lease, only a `confirm` request can be in flight. Its answer no longer matters, so the revoke
+            // need not wait for it.
             self.entries[key]?.revoke = .revoke(token: token)
         } else {
             self.entries[key]?.revoke = entry.revoke ?? .revoke(token: nil)
@@ -284,7 +293,8 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         self.queueNextRequest(key)
     }
 
-    /// Extends the `safeUntil` of each lease to that of the session. If the session's version has increased, the session has lost some lease. In that case, the cluster must first confirm that the session still holds each one.
+    /// Extends the `safeUntil` of each lease to that of the session. If the session's version has increased, the
+    /// session has lost some lease. In that case, the cluster must first confirm that the session still holds each one.
     private mutating func extendLeases(with session: Extension) {
         self.session = session
         var unconfirmed: [(key: Key, token: UInt64)] = []
@@ -316,9 +326,11 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         case (.resolve, _): self.entries[key]?.needsResolve = false
         case (.revoke, _): self.entries[key]?.effectiveClaims = 0
         case (.confirm(let token), .granted):
-            // The session still holds the lease, so it also held the lease when the session was last extended before this attempt. So that extension applies to the lease.
+            // The session still holds the lease, so it also held the lease when the session was last extended before
+            // this attempt. So that extension applies to the lease.
             self.hold(key, token: token, attempt.session)
-        // An operator or a candidate has requested the lease. Do not ask again now, but only after the next extension of the session. That check is still needed, because a forced revoke can follow.
+        // An operator or a candidate has requested the lease. Do not ask again now, but only after the next extension
+        // of the session. That check is still needed, because a forced revoke can follow.
         case (.confirm, .revoking): return self.actions.append(.reportRevoking(key))
         case (.confirm, _):
             self.entries[key] = nil
@@ -364,7 +376,8 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         self.queues[index].inFlight -= 1
         self.timeout = min(max((now - attempt.sent) * 2, .seconds(2)), .seconds(10))
         guard case .failed(_, let retryAfter, _) = answer else { return self.queues[index].backoff.reset() }
-        // Pause the queue once for attempts that were in flight together: ignore the failure of an attempt that was sent before the latest pause ended.
+        // Pause the queue once for attempts that were in flight together: ignore the failure of an attempt that was
+        // sent before the latest pause ended.
         guard attempt.sent >= self.queues[index].pausedUntil else { return }
         let pause = self.queues[index].backoff.next(random: Double(self.random.next() % 1_000) / 1_000)
         self.queues[index].pausedUntil = now + max(pause, retryAfter ?? .zero)

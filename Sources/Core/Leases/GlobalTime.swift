@@ -10,7 +10,9 @@ package struct GlobalTime: Hashable, Comparable, Sendable {
     package init(milliseconds: UInt64) { self.milliseconds = milliseconds }
 
     package static let zero = GlobalTime(milliseconds: 0)
-    /// The global time at which simulations and clusters with fault injection begin: 50 days, which is more than 2³² milliseconds. A replica that has applied no entries still has the time 0. So tests include a replica whose time is days behind, as happens in a cluster that has run for long.
+    /// The global time at which simulations and clusters with fault injection begin: 50 days, which is more than 2³²
+    /// milliseconds. A replica that has applied no entries still has the time 0. So tests include a replica whose time
+    /// is days behind, as happens in a cluster that has run for long.
     package static let startOfTests = GlobalTime(milliseconds: 50 * 86_400_000)
     package static let distantFuture = GlobalTime(milliseconds: .max)
 

@@ -1,10 +1,13 @@
 import Glibc
 
-/// Identifies the program that claims or holds a lease: by a name, which people can read, and optionally by an *instance*. Programs with the same name choose different random instances, so that only one of them can hold the lease.
+/// Identifies the program that claims or holds a lease: by a name, which people can read, and optionally by an
+/// *instance*. Programs with the same name choose different random instances, so that only one of them can hold the
+/// lease.
 ///
 /// A holder can publish a *value* with its claim, for example its address. Comparisons of holders ignore the value.
 ///
-/// Log entries and snapshots store the name, the instance and the value as one text. They are separated by control characters, which none of the three may contain.
+/// Log entries and snapshots store the name, the instance and the value as one text. They are separated by control
+/// characters, which none of the three may contain.
 package struct Holder: Hashable, Sendable {
     /// The control character "unit separator", which precedes the instance.
     package static let separator = UInt8(0x1F)
@@ -42,7 +45,8 @@ package struct Holder: Hashable, Sendable {
         }
     }
 
-    /// Returns the user who owns a name. The name is that of a holder, or of an entity that pins a lease. For example, the owner of `alice`, `user-alice` and `alice/backup` is `alice`.
+    /// Returns the user who owns a name. The name is that of a holder, or of an entity that pins a lease. For example,
+    /// the owner of `alice`, `user-alice` and `alice/backup` is `alice`.
     package static func owner(of name: String.UTF8View) -> String {
         String(decoding: Self.ownerBytes(of: name), as: UTF8.self)
     }

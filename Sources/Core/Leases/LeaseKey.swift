@@ -58,11 +58,15 @@ extension LeaseKey {
     /// Whether this lease is a session; see `LeaseNamespace.session`.
     package var isSession: Bool { self.namespace.hasSameBytes(as: LeaseNamespace.session) }
 
-    /// A number in 0..<128 that decides whether this lease can be extended during an overload. When there are too many extensions, the leader accepts them only for leases whose bucket is below a limit, for example below 100. The controllers' own leases are exempt from this limit.
+    /// A number in 0..<128 that decides whether this lease can be extended during an overload. When there are too many
+    /// extensions, the leader accepts them only for leases whose bucket is below a limit, for example below 100. The
+    /// controllers' own leases are exempt from this limit.
     ///
-    /// The bucket of a lease is the same on every controller and never changes. So the extensions of the same leases are rejected each time, and all other leases keep their holders.
+    /// The bucket of a lease is the same on every controller and never changes. So the extensions of the same leases
+    /// are rejected each time, and all other leases keep their holders.
     ///
-    /// Many leases can depend on one session. So all sessions are in bucket 0, and their extensions are the last ones to be rejected.
+    /// Many leases can depend on one session. So all sessions are in bucket 0, and their extensions are the last ones
+    /// to be rejected.
     package var sheddingBucket: UInt8 { self.isSession ? 0 : UInt8(truncatingIfNeeded: self.stableHash >> 57) }
 
     /// A hash that is the same in every process and on every machine.
@@ -83,7 +87,9 @@ package enum LeaseNamespace {
     package static let applicationLeadership = "application-leadership"
     /// The namespace of sessions. With a session, a client can hold many leases and extend only one.
     ///
-    /// A session is a lease that is named after the client's random identifier, `Holder.instance`. If the client claims another lease in the same model with the same instance and the duration 0, that lease lasts as long as the session.
+    /// A session is a lease that is named after the client's random identifier, `Holder.instance`. If the client claims
+    /// another lease in the same model with the same instance and the duration 0, that lease lasts as long as the
+    /// session.
     package static let session = "session"
 }
 

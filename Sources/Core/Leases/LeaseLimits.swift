@@ -13,16 +13,21 @@ package enum LeaseLimits {
     /// The allowed values of `LeaseBatch.durationPercent`, which is the duration to grant for extensions, in percent of
     /// the requested duration.
     package static let durationPercent: ClosedRange<Int> = 100...1_000
-    /// How far an operation's deadline, `LeaseOperation.notAfter`, can be ahead of global time, in milliseconds. Do not raise this above half an hour, which is the most that `DeduplicationTable` supports.
+    /// How far an operation's deadline, `LeaseOperation.notAfter`, can be ahead of global time, in milliseconds. Do not
+    /// raise this above half an hour, which is the most that `DeduplicationTable` supports.
     package static let notAfterHorizonMilliseconds: UInt64 = 120_000
     /// How long the result of an operation is stored after the operation's `notAfter`, in milliseconds. During this
     /// time, a `LeaseCommand.resolve` can find out for certain whether the operation was applied.
     package static let resolveWindowMilliseconds: UInt64 = 10_000
-    /// The maximum number of operation results that the replicated state stores. Each result needs 16 to 32 bytes and one index entry.
+    /// The maximum number of operation results that the replicated state stores. Each result needs 16 to 32 bytes and
+    /// one index entry.
     ///
-    /// When this many results are stored, new operations are rejected. Claims are already rejected when three quarters of the space are in use, and extensions at fifteen sixteenths. This leaves space for more urgent operations. Before any of these limits is reached, the leader rejects operations of the accounts that use the most space.
+    /// When this many results are stored, new operations are rejected. Claims are already rejected when three quarters
+    /// of the space are in use, and extensions at fifteen sixteenths. This leaves space for more urgent operations.
+    /// Before any of these limits is reached, the leader rejects operations of the accounts that use the most space.
     package static let storedResults = 1 << 22
-    /// How long operations can still be rejected after the table of stored results was full, in milliseconds. This happens even if the table has space again; `DeduplicationTable.reject` explains why.
+    /// How long operations can still be rejected after the table of stored results was full, in milliseconds. This
+    /// happens even if the table has space again; `DeduplicationTable.reject` explains why.
     static let rejectionMilliseconds: UInt64 = 20_000
     /// The maximum number of held leases in a cluster.
     package static let heldLeases = 2_000_000
@@ -40,7 +45,9 @@ package enum LeaseLimits {
     package static let candidatesPerLease = 1_000
     /// The maximum number of candidates for all leases together.
     package static let candidates = 200_000
-    /// The longest time that a standby keeps its candidacy after the current holder's tenure has ended, in milliseconds. So a standby that was killed blocks the lease only briefly. `LeaseCommand.candidate` explains standbys.
+    /// The longest time that a standby keeps its candidacy after the current holder's tenure has ended, in
+    /// milliseconds. So a standby that was killed blocks the lease only briefly. `LeaseCommand.candidate` explains
+    /// standbys.
     package static let standbyGrantMilliseconds: UInt64 = 4_000
     /// The highest priority of a candidate.
     package static let highestPriority: UInt8 = 100
@@ -62,7 +69,8 @@ package enum LeaseLimits {
         return text.hasControlCharacter ? "\(field) contains a control character" : nil
     }
 
-    /// Checks a holder. Its name, its instance and its value must each follow the rules for names. Together they can have at most 512 bytes.
+    /// Checks a holder. Its name, its instance and its value must each follow the rules for names. Together they can
+    /// have at most 512 bytes.
     static func violation(of holder: Holder) -> String? { holder.text.withBytes { self.violation(ofHolder: $0) } }
 
     private static func violation(ofHolder text: UnsafeRawBufferPointer) -> String? {

@@ -30,9 +30,11 @@ package struct FencingToken: Hashable, Comparable, Sendable {
     package static func < (left: FencingToken, right: FencingToken) -> Bool { left.rawValue < right.rawValue }
 }
 
-/// A change of the replicated state. Durations are in milliseconds. A claim or a candidacy with the duration 0 lasts as long as the holder's session; see `LeaseNamespace.session`.
+/// A change of the replicated state. Durations are in milliseconds. A claim or a candidacy with the duration 0 lasts as
+/// long as the holder's session; see `LeaseNamespace.session`.
 ///
-/// The enum is `indirect`, because commands are copied many times before they are written to the log. Copying one reference is cheaper than retaining up to four strings.
+/// The enum is `indirect`, because commands are copied many times before they are written to the log. Copying one
+/// reference is cheaper than retaining up to four strings.
 package indirect enum LeaseCommand: Hashable, Sendable {
     /// Grants a free lease to `holder` for at least `milliseconds`. If `holder` already has the lease, extends it
     /// without changing its fencing token. The command has no effect while another holder has the lease, or while a
@@ -40,13 +42,19 @@ package indirect enum LeaseCommand: Hashable, Sendable {
     case claim(LeaseKey, holder: Holder, milliseconds: UInt64)
     /// Claims a lease like `claim`. If another client holds the lease, `holder` becomes a *candidate* and waits for it.
     ///
-    /// When the lease becomes free, the candidate with the highest priority gets it. If several candidates have that priority, the one that has waited longest gets it. This candidate's lease ends when its candidacy would have ended. To remain a candidate for longer, repeat the command. To withdraw, send a `revoke` with the same `holder`.
+    /// When the lease becomes free, the candidate with the highest priority gets it. If several candidates have that
+    /// priority, the one that has waited longest gets it. This candidate's lease ends when its candidacy would have
+    /// ended. To remain a candidate for longer, repeat the command. To withdraw, send a `revoke` with the same
+    /// `holder`.
     ///
-    /// If the operation names the current holder's fencing token, the candidate is a *standby*. Its candidacy is shortened to `LeaseLimits.standbyGrantMilliseconds` when the current holder's tenure ends. So a standby can have a long candidacy, and still blocks the lease only briefly if it was killed.
+    /// If the operation names the current holder's fencing token, the candidate is a *standby*. Its candidacy is
+    /// shortened to `LeaseLimits.standbyGrantMilliseconds` when the current holder's tenure ends. So a standby can have
+    /// a long candidacy, and still blocks the lease only briefly if it was killed.
     ///
     /// - Parameters:
     ///   - priority: from 0 to 100.
-    ///   - requestsHandover: if true, and the current holder has a lower priority, its lease is revoked: the lease cannot be extended any more, and ends when its time has passed or when its holder revokes it.
+    ///   - requestsHandover: if true, and the current holder has a lower priority, its lease is revoked: the lease
+    ///     cannot be extended any more, and ends when its time has passed or when its holder revokes it.
     case candidate(LeaseKey, holder: Holder, milliseconds: UInt64, priority: UInt8, requestsHandover: Bool)
     /// Extends a lease, so that its remaining time is at least `milliseconds`. This never shortens the lease. The
     /// command has no effect if `holder` does not hold the lease, or if an operator has revoked it.
@@ -73,7 +81,8 @@ package indirect enum LeaseCommand: Hashable, Sendable {
     /// Sets or removes an account. `version` is the `AccountTable.version` on which the change is based. If another
     /// command has changed the table first, this command has no effect, and its result is `notHeld`.
     case changeAccount(String, to: StoredAccount?, version: UInt64)
-    /// Gives an account a new secret token, under the same condition as `changeAccount`. The previous token, whose hash is `oldHash`, stays valid for another `milliseconds` of global time.
+    /// Gives an account a new secret token, under the same condition as `changeAccount`. The previous token, whose hash
+    /// is `oldHash`, stays valid for another `milliseconds` of global time.
     case rotateToken(String, to: StoredAccount, oldHash: String, milliseconds: UInt64, version: UInt64)
     /// Adds or removes a model. The command has no effect unless `version` is the current `AccountTable.version`.
     case changeModel(String, to: StoredModel?, version: UInt64)
@@ -105,7 +114,8 @@ package struct LeaseOperation: Hashable, Sendable {
     /// time, and then for another `LeaseLimits.resolveWindowMilliseconds`.
     package var notAfter: GlobalTime
     package var command: LeaseCommand
-    /// If this is set, the command has no effect unless the lease has this fencing token. So a delayed extension or revoke does no harm if the same holder has meanwhile lost the lease and claimed it again.
+    /// If this is set, the command has no effect unless the lease has this fencing token. So a delayed extension or
+    /// revoke does no harm if the same holder has meanwhile lost the lease and claimed it again.
     package var token: FencingToken?
 
     package init(id: OperationID, notAfter: GlobalTime, command: LeaseCommand, token: FencingToken? = nil) {
@@ -140,7 +150,8 @@ package struct LeaseOperation: Hashable, Sendable {
         }
     }
 
-    /// The approximate size of the operation in memory, in bytes. Its encoding in a log entry is never larger than this.
+    /// The approximate size of the operation in memory, in bytes. Its encoding in a log entry is never larger than
+    /// this.
     package var approximateBytes: Int {
         let otherBytes =
             switch self.command {
@@ -173,7 +184,8 @@ package struct LeaseBatch: Hashable, Sendable {
 
     /// The version of the entry's format, which also selects the rules with which every replica applies it.
     ///
-    /// Version 9 adds `LeaseCommand.rotateToken`. It also changes a rule for leases that are granted to a waiting candidate: pins keep such a lease from expiring only after the new holder has claimed or extended it.
+    /// Version 9 adds `LeaseCommand.rotateToken`. It also changes a rule for leases that are granted to a waiting
+    /// candidate: pins keep such a lease from expiring only after the new holder has claimed or extended it.
     package var version: UInt8
 
     /// The oldest version of the log entry format that can encode these operations.

@@ -1,11 +1,16 @@
-/// Determines which operations are rejected first when the cluster is overloaded. Claims are rejected first, then extensions, and critical operations last. An operation that is not needed yet, such as a very early extension, is treated as a claim; see `Assessment`.
+/// Determines which operations are rejected first when the cluster is overloaded. Claims are rejected first, then
+/// extensions, and critical operations last. An operation that is not needed yet, such as a very early extension, is
+/// treated as a claim; see `Assessment`.
 package enum OperationClass: Int, Hashable, Comparable, CaseIterable, Sendable {
-    /// All operations on the controllers' own leases, all changes of accounts, and the revokes, pins and unpins of other leases.
+    /// All operations on the controllers' own leases, all changes of accounts, and the revokes, pins and unpins of
+    /// other leases.
     case critical
-    /// Extensions, claims by the current holder, and `resolve` commands. They are more important than new claims, because a rejected extension can make a lease expire, which leads to even more claims.
+    /// Extensions, claims by the current holder, and `resolve` commands. They are more important than new claims,
+    /// because a rejected extension can make a lease expire, which leads to even more claims.
     case extend
     case claim
-    /// Linearizable reads. They take no space in a log entry, so the leader can add all waiting reads to its next batch.
+    /// Linearizable reads. They take no space in a log entry, so the leader can add all waiting reads to its next
+    /// batch.
     case read
 
     package static func < (left: OperationClass, right: OperationClass) -> Bool { left.rawValue < right.rawValue }

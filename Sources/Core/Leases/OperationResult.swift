@@ -5,11 +5,15 @@ package struct Grant: Hashable, Sendable {
     package var token: FencingToken
     /// The rest of the granted time, in milliseconds of global time.
     package var remainingMilliseconds: UInt64
-    /// Lets a client detect that a lease in its session was taken away. The version of a session increases each time that the holder loses one of the session's leases without giving it up. The value is 0 if this lease neither is a session nor belongs to one.
+    /// Lets a client detect that a lease in its session was taken away. The version of a session increases each time
+    /// that the holder loses one of the session's leases without giving it up. The value is 0 if this lease neither is
+    /// a session nor belongs to one.
     ///
-    /// If extending the session returns the same version as the earlier claim of a lease in that session, the holder still has this lease.
+    /// If extending the session returns the same version as the earlier claim of a lease in that session, the holder
+    /// still has this lease.
     package var sessionVersion: UInt64
-    /// Whether a pin keeps the lease from expiring. This is set only in the result `held`, and only if that result comes from applying a log entry.
+    /// Whether a pin keeps the lease from expiring. This is set only in the result `held`, and only if that result
+    /// comes from applying a log entry.
     package var isPinned = false
 
     package init(holder: Holder, token: FencingToken, remainingMilliseconds: UInt64, sessionVersion: UInt64 = 0) {
@@ -29,7 +33,8 @@ package enum OperationResult: Hashable, Sendable {
     /// The extension or revoke had no effect, because the lease is free. A revoke that names a holder also gets this
     /// result if another holder has the lease.
     case notHeld
-    /// A claim asked for a lease that lasts as long as the holder's session, and had no effect. Either that session has ended or does not exist, or the holder already has the lease with a time limit of its own.
+    /// A claim asked for a lease that lasts as long as the holder's session, and had no effect. Either that session has
+    /// ended or does not exist, or the holder already has the lease with a time limit of its own.
     case noSession
     case revoked
     /// An operator has revoked the lease, so it cannot be extended any more. It ends when the remaining time has
@@ -43,7 +48,8 @@ package enum OperationResult: Hashable, Sendable {
     case expired
     /// The operation violates a rule that every replica checks. The text names the rule.
     case invalid(String)
-    /// The operation would exceed a limit of the lease state, which the text names. The operation was not applied and never will be. To try again later, use a new operation id. Only a `resolve` can be repeated with the same id.
+    /// The operation would exceed a limit of the lease state, which the text names. The operation was not applied and
+    /// never will be. To try again later, use a new operation id. Only a `resolve` can be repeated with the same id.
     case refused(String)
     /// The result of a `resolve`, which asks whether another operation was applied.
     ///
@@ -130,7 +136,8 @@ package enum LeaseEvent: Hashable, Sendable {
 }
 
 extension [LeaseEvent] {
-    /// Whether these events show a lease passing directly from one holder to the next. This happens if a candidate was waiting for the lease.
+    /// Whether these events show a lease passing directly from one holder to the next. This happens if a candidate was
+    /// waiting for the lease.
     package var containsHandover: Bool {
         zip(self, self.dropFirst()).contains { if case .claimed(let key, _, _) = $1 { key == $0.key } else { false } }
     }

@@ -80,7 +80,8 @@ func usableCores(online: Int, read: (String) -> String) -> Int {
 func startThread(name: String, _ body: @escaping @Sendable () -> Void) -> Bool {
     let start = Unmanaged.passRetained(
         ThreadStart {
-            // Set the thread's name through /proc, because Swift's module for the C library declares neither `pthread_setname_np` nor `prctl`.
+            // Set the thread's name through /proc, because Swift's module for the C library declares neither
+            // `pthread_setname_np` nor `prctl`.
             if let file = fopen("/proc/thread-self/comm", "we") {
                 fputs(name, file)
                 fclose(file)

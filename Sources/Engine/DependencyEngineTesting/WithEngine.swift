@@ -82,7 +82,8 @@ private struct UnexpectedFailure: Error, CustomStringConvertible {
     }
 }
 
-/// Waits until the engine has ended. Meanwhile, advances the manual clock at the speed of real time for the duration `realTime`, and after that in large steps, so that all deadlines pass quickly.
+/// Waits until the engine has ended. Meanwhile, advances the manual clock at the speed of real time for the duration
+/// `realTime`, and after that in large steps, so that all deadlines pass quickly.
 private func end(_ run: Task<Void, any Error>, _ clock: ManualClock?, realTime: Duration) async -> Result<
     Void, any Error
 > {

@@ -2,7 +2,8 @@ public import DependencyEngine
 
 // These methods make the picture of a large graph readable. Call `graph(_:)` on their result.
 extension EngineReport {
-    /// Returns a copy without redundant required inputs. For example, if A requires B and C, and B requires C, the copy omits A's input C.
+    /// Returns a copy without redundant required inputs. For example, if A requires B and C, and B requires C, the copy
+    /// omits A's input C.
     public func withoutImpliedEdges() -> EngineReport {
         let providers = self.edges { $0.inputs.filter { $0.kind == .required }.map(\.name) }
         var report = self
@@ -14,9 +15,11 @@ extension EngineReport {
         return report
     }
 
-    /// Returns a copy in which the manifolds under each prefix are folded into a single entry. The prefix that you pass as `open`, and the prefixes that contain it, are not folded.
+    /// Returns a copy in which the manifolds under each prefix are folded into a single entry. The prefix that you pass
+    /// as `open`, and the prefixes that contain it, are not folded.
     ///
-    /// An entry shows the state of the first folded manifold that is failing. If none is failing, it shows the first that is not ready.
+    /// An entry shows the state of the first folded manifold that is failing. If none is failing, it shows the first
+    /// that is not ready.
     public func foldingPrefixes(except open: String? = nil) -> EngineReport {
         var entryNames: [String: String] = [:]
         for manifold in self.manifolds {

@@ -246,7 +246,8 @@ private struct ImpactSimulation {
             }
         }
         self.process(message)
-        // Limit the number of steps, so that the simulation ends even if manifolds keep restarting. Usually, each manifold starts and stops only a few times.
+        // Limit the number of steps, so that the simulation ends even if manifolds keep restarting. Usually, each
+        // manifold starts and stops only a few times.
         var remaining = 64 * self.machine.nodes.count + 1_000
         while remaining > 0, self.advance() { remaining -= 1 }
     }

@@ -132,7 +132,8 @@ public struct Timeline: Sendable, Hashable, Codable {
 
     /// A part of the timeline.
     public enum Window: Sendable, Hashable {
-        /// The first start of the engine, from the call of `run` until the initial workers had started, or until now if they are still starting.
+        /// The first start of the engine, from the call of `run` until the initial workers had started, or until now if
+        /// they are still starting.
         case start
         /// The last restart, from the first stop or failure until the last manifold was ready.
         case bounce

@@ -87,7 +87,8 @@ struct TimelineBuilder {
             if row.spans.isEmpty, tracker.state == .waiting,
                 [.stopping, .failed, .bounced].contains(transition.kind)
             {
-                // The manifold's earlier transitions are no longer stored. A manifold that stops or fails was usually ready before, so show it as ready from the oldest stored time on.
+                // The manifold's earlier transitions are no longer stored. A manifold that stops or fails was usually
+                // ready before, so show it as ready from the oldest stored time on.
                 let begin = self.transitions[0].at.roundedMilliseconds
                 row.spans.append(.init(state: .ready, begin: begin, generation: transition.generation))
             }

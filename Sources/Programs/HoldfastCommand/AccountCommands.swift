@@ -76,11 +76,14 @@ struct NewTokenOptions: ParsableArguments {
                 where error.protocolCode == "already exists" && self.tokenFile == nil
                 && (self.save == nil || saved != nil)
             {
-                // The account exists already, so assume that the user has repeated the command. Send the saved token instead of a new one. The call then succeeds if the account matches the options and that token.
+                // The account exists already, so assume that the user has repeated the command. Send the saved token
+                // instead of a new one. The call then succeeds if the account matches the options and that token.
                 new.token = saved?.token ?? ""
                 answer = try await send(new.token, as: own)
             } catch let error as LeaseClientError where error.code == .unauthorized && self.isName(of: own.account) {
-                // The command has changed the account with which it is logged in. The cluster may have accepted the new account token and closed the connection that used the old token. To find out, repeat the call with the new token.
+                // The command has changed the account with which it is logged in. The cluster may have accepted the new
+                // account token and closed the connection that used the old token. To find out, repeat the call with
+                // the new token.
                 guard !error.message.hasPrefix("permission denied"),
                     let repeated = try? await send(new.token, as: new)
                 else { throw error }
@@ -119,7 +122,9 @@ struct NewTokenOptions: ParsableArguments {
         var new = configuration
         new.account = String(name.prefix { $0 != ":" })
         if let saved, isRotation || saved.token == new.token {
-            // Keep the controller addresses and the CA certificate of the existing file where needed. The client that uses the file may reach the cluster by another route than this command does, for example through a load balancer.
+            // Keep the controller addresses and the CA certificate of the existing file where needed. The client that
+            // uses the file may reach the cluster by another route than this command does, for example through a load
+            // balancer.
             let bothTrustCluster = saved.trustsOnlyCluster && new.trustsOnlyCluster
             if isRotation || !bothTrustCluster { new.caCertificate = saved.caCertificate }
             if isRotation {
@@ -137,7 +142,8 @@ struct NewTokenOptions: ParsableArguments {
                 )
             }
         }
-        // If this command has generated the account token, the account has certainly changed. The response can still say "unchanged", because the client repeats a call whose first response was lost.
+        // If this command has generated the account token, the account has certainly changed. The response can still
+        // say "unchanged", because the client repeats a call whose first response was lost.
         let hasNewToken = self.tokenFile == nil && !new.token.isEmpty && new.token != saved?.token
         let isChanged = hasNewToken || answer.changed != false || self.save != nil && new != saved
         let token = isChanged && self.tokenFile == nil ? new.token : nil
@@ -160,7 +166,9 @@ struct NewTokenOptions: ParsableArguments {
         )
     }
 
-    /// Returns the default model of the existing configuration file `saved`, or nil if that model no longer exists. Throws if `declaration` gives the account another default model, because the clients that use the file would then claim their leases in a different model.
+    /// Returns the default model of the existing configuration file `saved`, or nil if that model no longer exists.
+    /// Throws if `declaration` gives the account another default model, because the clients that use the file would
+    /// then claim their leases in a different model.
     private func keptModel(of saved: ClientConfiguration?, declaration: NewAccount, as own: ClientConfiguration)
         async throws -> String?
     {
@@ -176,7 +184,8 @@ struct NewTokenOptions: ParsableArguments {
         return saved.model
     }
 
-    /// Throws if the configuration file `saved` belongs to an agent's account that has the same name but is in another model.
+    /// Throws if the configuration file `saved` belongs to an agent's account that has the same name but is in another
+    /// model.
     private func checkModel(of saved: ClientConfiguration, as own: ClientConfiguration) async throws {
         guard !saved.account.hasPrefix("user-") else { return }
         let models = try await call(API.listModels, NoFields(), as: own).models

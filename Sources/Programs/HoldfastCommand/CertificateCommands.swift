@@ -176,7 +176,8 @@ struct RotateAuthority: ClusterCommand {
         return ExitStatus.success
     }
 
-    /// Carries out the remaining steps of replacing the certificate authority, and returns the last response of each controller.
+    /// Carries out the remaining steps of replacing the certificate authority, and returns the last response of each
+    /// controller.
     ///
     /// - Parameter trusted: the certificates in this client's configuration.
     private func rotate(_ controllers: [ControllerConnection], trusting trusted: String) async throws -> [JSONValue] {
@@ -189,12 +190,14 @@ struct RotateAuthority: ClusterCommand {
         let shown = try await callAll("Show")
         let states: [ControllerCertificates] = try shown.map { try $0.decoded() }
         let next = Set(states.map { $0.nextAuthority })
-        // Continue a rotation only if this client's configuration already trusts the new authority, which shows that this client has added it. An attacker with a stolen account token could have added another authority.
+        // Continue a rotation only if this client's configuration already trusts the new authority, which shows that
+        // this client has added it. An attacker with a stolen account token could have added another authority.
         let isPrepared = next.count == 1 && next != [nil] && states[0].trusted == trusted
         guard self.finish else {
             return isPrepared ? shown : try await callAll("TrustAuthority", first.certificates("NewAuthority"))
         }
-        // Skip the next step if all controllers already use the new authority. An earlier attempt of this command may have got that far, and then failed.
+        // Skip the next step if all controllers already use the new authority. An earlier attempt of this command may
+        // have got that far, and then failed.
         let issuers = Set<String?>(states.map { $0.issuer.sha256 })
         if issuers.count > 1 || next.subtracting([nil]) != issuers {
             guard isPrepared else {

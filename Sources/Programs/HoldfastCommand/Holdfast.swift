@@ -42,7 +42,8 @@ struct Holdfast: AsyncParsableCommand {
 enum ExitStatus {
     static let success: Int32 = 0
     static let failure: Int32 = 1
-    /// Another holder has the lease, or `lease check` did not find the expected holder or fencing token, or a wait has timed out.
+    /// Another holder has the lease, or `lease check` did not find the expected holder or fencing token, or a wait has
+    /// timed out.
     static let held: Int32 = 3
     /// The operation was rejected, because the cluster is overloaded or has reached a limit.
     static let refused: Int32 = 4
@@ -117,7 +118,8 @@ func withClient<Value: Sendable>(_ body: (LeaseClient) async throws -> Value) as
 
 /// Closes the client, but does not wait for a slow or unreachable controller to confirm it.
 ///
-/// A script that has claimed a lease counts the remaining time from the moment at which this command exits. If closing took longer than the safety margin of 250 ms, the script could still be working after its lease has expired.
+/// A script that has claimed a lease counts the remaining time from the moment at which this command exits. If closing
+/// took longer than the safety margin of 250 ms, the script could still be working after its lease has expired.
 private func closeQuickly(_ client: LeaseClient) async {
     let timeLimit = Task { try? await Task.sleep(for: .milliseconds(50)) }
     Task {

@@ -143,7 +143,8 @@ struct SlotsOption: ParsableArguments {
     @Option(help: "How many holders the lease can have at once, from 1 to 64. Use the same number in all commands.")
     var slots = 1
 
-    /// For a lease with several slots, returns the slot that `holder` holds. If `holder` holds none, returns the first slot, so that the caller's operation fails with the usual result for a lease that is not held.
+    /// For a lease with several slots, returns the slot that `holder` holds. If `holder` holds none, returns the first
+    /// slot, so that the caller's operation fails with the usual result for a lease that is not held.
     func lease(_ lease: Lease, holder: String?, instance: String?, _ client: LeaseClient) async throws -> Lease {
         guard self.slots != 1 else { return lease }
         guard let holder else { throw LeaseClientError(.notValid, "--slots requires --holder") }
@@ -170,7 +171,8 @@ struct RetryOptions: ParsableArguments {
 
 // MARK: Operations
 
-// Each command sets `commandName` explicitly. Otherwise, ArgumentParser would derive the names from the types, which slows down every start of the program.
+// Each command sets `commandName` explicitly. Otherwise, ArgumentParser would derive the names from the types, which
+// slows down every start of the program.
 
 struct Claim: ClusterCommand {
     static let configuration = CommandConfiguration(
@@ -327,7 +329,8 @@ struct Revoke: ClusterCommand {
         return try self.options.print(result, done: "revoked")
     }
 
-    /// Revokes the lease if its holder has the given name, whichever instance (process) of that holder has claimed it. Only an operator may do this. Other accounts must name the instance.
+    /// Revokes the lease if its holder has the given name, whichever instance (process) of that holder has claimed it.
+    /// Only an operator may do this. Other accounts must name the instance.
     private func revokeByName(_ client: LeaseClient) async throws -> LeaseResult? {
         guard self.holder != nil, self.instance == nil else { return nil }
         let requests = try self.options.lease.slots(self.slots.slots).map {

@@ -19,7 +19,8 @@ struct Watch: ClusterCommand {
             """
     )
 
-    /// The cursor that is printed with each line of the initial list of leases, except the last line. If a user resumes a watch from this cursor, the list was incomplete, so the watch reports a gap and prints the whole list again.
+    /// The cursor that is printed with each line of the initial list of leases, except the last line. If a user resumes
+    /// a watch from this cursor, the list was incomplete, so the watch reports a gap and prints the whole list again.
     private static let incompleteState = WatchQuery.beginning
 
     @Argument(help: "The name of one lease. (default: all leases)")
@@ -53,7 +54,8 @@ struct Watch: ClusterCommand {
                 prefix: self.name ?? self.prefix,
                 after: self.after
             )
-            // The fencing token of each lease in the printed list. The first changes that the cluster sends can be older than that list, and these tokens let the watch recognize such changes.
+            // The fencing token of each lease in the printed list. The first changes that the cluster sends can be
+            // older than that list, and these tokens let the watch recognize such changes.
             var printed: [Lease: UInt64] = [:]
             if query.after == nil { (query.after, printed) = try await self.printState(self.state(client)) }
             while true {

@@ -176,7 +176,8 @@ struct CanStop: ClusterCommand {
                 do { _ = try await client.connection() } catch let error as LeaseClientError where error.isTransient {}
             }
             if let conflict = statuses.clusterConflict { throw CommandError(conflict) }
-            // The controllers of a new cluster join one by one, so some of the configured controllers may not be members yet.
+            // The controllers of a new cluster join one by one, so some of the configured controllers may not be
+            // members yet.
             let missing = statuses.missingFounders(of: client.configuration.controllers)
             // Look the name up each time, because a controller gets a new id when it replaces its disk.
             let canLookUp = missing == nil && statuses.contains(where: \.isReachable)
@@ -223,14 +224,16 @@ extension LeaseClient {
     fileprivate func controllerID(_ name: String) async throws -> UInt64 {
         try await self.waitForLeader()
         let statuses = await self.controllerStatuses()
-        // If the addresses belong to several clusters, fail even for a numeric id, because each cluster has its own ids.
+        // If the addresses belong to several clusters, fail even for a numeric id, because each cluster has its own
+        // ids.
         if let conflict = statuses.clusterConflict { throw CommandError(conflict) }
         return try UInt64(name) ?? statuses.member(name).id
     }
 
     fileprivate static let memberChangeTimeout = Duration.seconds(20)
 
-    /// Calls a method of the API group (facade) `Members`. If the call fails and certainly had no effect, repeats it for up to `memberChangeTimeout`.
+    /// Calls a method of the API group (facade) `Members`. If the call fails and certainly had no effect, repeats it
+    /// for up to `memberChangeTimeout`.
     @discardableResult
     fileprivate func callLeader<Parameters, Response>(
         _ method: APIMethod<Parameters, Response>,

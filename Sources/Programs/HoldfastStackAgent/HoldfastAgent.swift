@@ -6,7 +6,8 @@ import HoldfastUtilities
 /// The main function of `holdfast-agent`.
 @MainActor package func runHoldfastAgent() async { await HoldfastAgent.main() }
 
-/// The agent `holdfast-agent`. It runs a stack, which is a set of external programs declared in YAML files. `docs/agents/holdfast-agent.md` is the guide.
+/// The agent `holdfast-agent`. It runs a stack, which is a set of external programs declared in YAML files.
+/// `docs/agents/holdfast-agent.md` is the guide.
 struct HoldfastAgent: StackAgent {
     static let name = "holdfast-agent"
     static let version = programVersion

@@ -3,7 +3,8 @@ import HoldfastAPIMessages
 import HoldfastCommandLineSupport
 import HoldfastJSON
 
-/// A command that starts or stops workers. `holdfast` offers these commands as `engine bounce`, `engine park` and `engine resume`. `holdfast-agent` calls them `restart`, `stop` and `start`.
+/// A command that starts or stops workers. `holdfast` offers these commands as `engine bounce`, `engine park` and
+/// `engine resume`. `holdfast-agent` calls them `restart`, `stop` and `start`.
 protocol ChangeCommand: AsyncParsableCommand {
     associatedtype Address: EngineAddress
 

@@ -41,7 +41,8 @@ package protocol EngineAddress: ParsableArguments, Sendable {
     /// The options that select the same agent in the journal.
     associatedtype Unit: JournalUnit
 
-    /// Whether the commands that start or stop a worker wait for the outcome. For a controller they cannot wait, because they may stop the API server through which they would learn the outcome.
+    /// Whether the commands that start or stop a worker wait for the outcome. For a controller they cannot wait,
+    /// because they may stop the API server through which they would learn the outcome.
     static var waitsForOutcomes: Bool { get }
 
     /// Calls a method of the engine. Returns the JSON text of the result, and the agent's address if the output should

@@ -7,7 +7,9 @@ import NIOPosix
 
 /// Calls a method of an agent's engine through the Unix socket at `path`, and returns the JSON text of the result.
 ///
-/// Throws an error with a message for the user if the call fails or takes more than ten seconds. Only the request to stop all programs has no time limit. If `owner` is set, this function also throws if the agent runs as any other user.
+/// Throws an error with a message for the user if the call fails or takes more than ten seconds. Only the request to
+/// stop all programs has no time limit. If `owner` is set, this function also throws if the agent runs as any other
+/// user.
 package func callEngine(at path: String, owner: UInt32? = nil, _ method: String, _ parameters: [String: String])
     async throws -> [UInt8]
 {

@@ -54,7 +54,8 @@ package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
     @concurrent package func run() async throws {
         let recent = try await self.recentLines(after: 0)
         if let recent, recent.lines != nil { return try await self.print(recent) }
-        // A line without a final line feed, such as a progress bar, is not in the journal yet, so read such lines from the agent. Ignore errors, because the agent can end while this command follows the journal.
+        // A line without a final line feed, such as a progress bar, is not in the journal yet, so read such lines from
+        // the agent. Ignore errors, because the agent can end while this command follows the journal.
         async let _: Void? = self.journal.follow ? try? self.print(recent) : nil
         try await self.journal.printEntries(
             of: self.worker,
@@ -160,7 +161,8 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
                 matches.append([agentField: Unit.program, "WORKER": worker, unitField: unit].compactMapValues(\.self))
             }
         }
-        // The journal can match only whole values. If no entry has exactly this worker name, the name may be the first part of names such as `NAME/a`. In that case, read the entries of all workers, and filter them here.
+        // The journal can match only whole values. If no entry has exactly this worker name, the name may be the first
+        // part of names such as `NAME/a`. In that case, read the entries of all workers, and filter them here.
         if try await JournalQuery(matching: matches).last(1).isEmpty {
             for index in matches.indices { matches[index]["WORKER"] = nil }
         }
@@ -181,7 +183,8 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
         ]
         if worker == nil {
             matches += managers.map { $0.compactMapValues(\.self) }
-            // Include all other lines of the unit, because programs that use syslog(3) write to the journal directly, and not through the agent.
+            // Include all other lines of the unit, because programs that use syslog(3) write to the journal directly,
+            // and not through the agent.
             matches += ["_SYSTEMD_UNIT", "_SYSTEMD_USER_UNIT"].map { [$0: unit ?? "\(Unit.program).service"] }
         }
         try await self.printEntries(matching: matches) { entry in
@@ -227,7 +230,8 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
     private static func time(_ argument: String) throws -> Date {
         if let age = DurationArgument(argument: argument) { return Date() - Double(age.milliseconds) / 1_000 }
         if let time = try? Date(argument, strategy: .iso8601) { return time }
-        // The argument is a local time without a time zone. Parse it as UTC to get its date and time fields, and then interpret these fields in the local time zone.
+        // The argument is a local time without a time zone. Parse it as UTC to get its date and time fields, and then
+        // interpret these fields in the local time zone.
         guard let rest = [10: "T00:00:00Z", 16: ":00Z", 19: "Z"][argument.count],
             let time = try? Date(argument.replacing(" ", with: "T") + rest, strategy: .iso8601)
         else { throw ValidationError("use an age such as 10m or 48h, or a time such as '2026-12-24 18:30'") }
@@ -242,13 +246,15 @@ extension JournalEntry {
     fileprivate var message: String { self["MESSAGE"] ?? "" }
     fileprivate var isFromSystemd: Bool { self["_PID"] == "1" || self["_SYSTEMD_USER_UNIT"] == "init.scope" }
     fileprivate var processField: String { self["SYSLOG_PID"] == nil ? "_PID" : "SYSLOG_PID" }
-    /// The systemd unit that the entry is about. Other programs can log under the agent's name, but they cannot fake the name of a system unit.
+    /// The systemd unit that the entry is about. Other programs can log under the agent's name, but they cannot fake
+    /// the name of a system unit.
     fileprivate var unit: String {
         let prefix = self.isFromSystemd ? "" : "_SYSTEMD_"
         return self["\(prefix)USER_UNIT"] ?? self["\(prefix)UNIT"] ?? "unknown"
     }
 
-    /// The id of the user if the entry comes from a user unit, and nil otherwise. The name alone does not identify such a unit, because users can give their units any name.
+    /// The id of the user if the entry comes from a user unit, and nil otherwise. The name alone does not identify such
+    /// a unit, because users can give their units any name.
     fileprivate var unitOwner: String? { self["_SYSTEMD_USER_UNIT"] == nil ? nil : self["_UID"] }
 
     fileprivate var level: String {

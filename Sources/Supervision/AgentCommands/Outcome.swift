@@ -84,7 +84,8 @@ struct WorkerProgress: Decodable {
         guard self.state == "running" else { return outcome(false, "does not run, because the agent is stopping") }
         switch worker.state {
         case "ready" where worker.label == "done": return outcome(true, "is done")
-        // Report success only when a program has been ready for a second. A program without a health check counts as ready once it starts, even if it then always fails at once.
+        // Report success only when a program has been ready for a second. A program without a health check counts as
+        // ready once it starts, even if it then always fails at once.
         case "ready":
             return worker.details?["pid"] != nil && worker.readyForMilliseconds ?? 0 < 1_000
                 ? nil : outcome(true, "is ready")

@@ -32,7 +32,8 @@ package struct AgentStatusCommand<Address: EngineAddress>: AsyncParsableCommand 
     }
 
     private static func table(_ report: WorkerList, now: Date) -> String {
-        // `holdfast-agent` lists only the user's programs. Hide its built-in connection to the cluster while that connection works.
+        // `holdfast-agent` lists only the user's programs. Hide its built-in connection to the cluster while that
+        // connection works.
         let workers = report.manifolds.filter { !(Address.runsStack && $0.origin == "built in" && $0.state == "ready") }
         let rows = workers.map { worker in
             let since = worker.unchangedForMilliseconds.map { now - Double($0) / 1_000 }

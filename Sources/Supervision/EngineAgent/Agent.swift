@@ -18,7 +18,8 @@ public protocol Agent: SendableMetatype {
     static var name: String { get }
     /// The text for `--version` and the log.
     static var version: String { get }
-    /// The workers that must be ready before the agent is ready and healthy. Nil means all workers, except those with a prefix in their name (`PREFIX/NAME`) and those marked with `Manifold.quarantinable()`.
+    /// The workers that must be ready before the agent is ready and healthy. Nil means all workers, except those with a
+    /// prefix in their name (`PREFIX/NAME`) and those marked with `Manifold.quarantinable()`.
     static var essentialWorkers: [String]? { get }
     /// The plugins that are part of this program.
     static var plugins: [LinkedPlugin] { get }
@@ -42,9 +43,11 @@ public protocol Agent: SendableMetatype {
     /// - Throws: Any error that prevents the creation of the factory. The agent then ends.
     static func metricsFactory(standard: any MetricsFactory) throws -> any MetricsFactory
 
-    /// Declares the workers. The agent calls this again whenever it reloads its settings, and compares the new graph with the previous one.
+    /// Declares the workers. The agent calls this again whenever it reloads its settings, and compares the new graph
+    /// with the previous one.
     ///
-    /// - Throws: Any error that prevents the declaration of the workers. The start or the reload of the agent then fails.
+    /// - Throws: Any error that prevents the declaration of the workers. The start or the reload of the agent then
+    ///   fails.
     @GraphBuilder static func graph(_ settings: Setting<Settings>) throws -> Graph
 }
 
@@ -53,7 +56,8 @@ extension Agent {
     public static var name: String { "\(Self.self)".lowercased() }
     /// The default is `0.0.0`.
     public static var version: String { "0.0.0" }
-    /// The default is nil. It means all workers, except those with a prefix in their name (`PREFIX/NAME`) and those marked with `Manifold.quarantinable()`.
+    /// The default is nil. It means all workers, except those with a prefix in their name (`PREFIX/NAME`) and those
+    /// marked with `Manifold.quarantinable()`.
     public static var essentialWorkers: [String]? { nil }
     /// By default, the agent has no plugin directory.
     public static var pluginDirectory: String? { nil }
@@ -76,7 +80,8 @@ extension Agent {
     }
 }
 
-/// A plugin that is compiled into an agent. The agent quarantines (keeps stopped) any of its workers that repeatedly crash the process. Reports name the plugin as the origin of these workers.
+/// A plugin that is compiled into an agent. The agent quarantines (keeps stopped) any of its workers that repeatedly
+/// crash the process. Reports name the plugin as the origin of these workers.
 public struct LinkedPlugin: Sendable {
     let name: String
     let type: any EnginePlugin.Type

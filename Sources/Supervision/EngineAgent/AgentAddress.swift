@@ -40,7 +40,8 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
         }
         let start = selection.isEmpty ? "" : "run 'start \(selection.joined(separator: " "))' in that stack, or "
         let remedy = folder == nil ? nil : "\(start)stop that agent first"
-        // If a systemd service already runs the same workers, try to take that service's lock, so that this second agent fails to start. The directory with the lock file exists only while the service runs.
+        // If a systemd service already runs the same workers, try to take that service's lock, so that this second
+        // agent fails to start. The directory with the lock file exists only while the service runs.
         if self.socket == nil, let other = folder == nil ? sockets.service : await sockets.runningAgent(stack: folder),
             access("\(other).lock", W_OK) == 0
         {
@@ -74,7 +75,9 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
         )
     }
 
-    /// Returns the socket of the agent that runs the programs declared in the current folder or the nearest folder above it. If there is no such folder, returns the socket of the systemd service. Prints the choice to standard error.
+    /// Returns the socket of the agent that runs the programs declared in the current folder or the nearest folder
+    /// above it. If there is no such folder, returns the socket of the systemd service. Prints the choice to standard
+    /// error.
     ///
     /// `owner` is set if the socket was found among those of another user. The agent must then run as that user.
     private static func findAgent() async throws -> (path: String, owner: uid_t?)? {
@@ -91,7 +94,8 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
             return (path, nil)
         }
         guard Program.runsStack else { return nil }
-        // On a host with systemd, a command outside any stack's folder is meant for the service. If the service is down, do not send the command to an agent of another user instead.
+        // On a host with systemd, a command outside any stack's folder is meant for the service. If the service is
+        // down, do not send the command to an agent of another user instead.
         let withoutFile: [String?] = access("/run/systemd/system", F_OK) == 0 ? [] : Program.enclosingFolders + [nil]
         if let other = await Program.sockets.agentOfOtherUser(stacks: folder.map { [$0] } ?? withoutFile) {
             announce(other.folder, " of user \(other.user)")
@@ -118,7 +122,8 @@ struct LogsOption<Program: Agent>: JournalUnit {
 
     func recentLines(_ parameters: [String: String]) async throws -> RecentLines? {
         guard self.unit == nil else { return nil }
-        // If the systemd service does not answer, return nil, so that the command reads the journal. The journal keeps the lines of a stopped service.
+        // If the systemd service does not answer, return nil, so that the command reads the journal. The journal keeps
+        // the lines of a stopped service.
         let isService = self.address.socket == nil && Program.nearestStack == nil
         if isService, (try? await self.address.call(AgentMethod.health.rawValue, [:])) == nil { return nil }
         var recent = try await JSONDecoder().decode(
@@ -150,7 +155,8 @@ extension Agent {
         return (0...parts.count).reversed().map { "/" + parts.prefix($0).joined(separator: "/") }
     }
 
-    /// The nearest folder that declares programs, searching upwards from the current folder. Nil if there is none, or if the systemd service reads its programs from that folder.
+    /// The nearest folder that declares programs, searching upwards from the current folder. Nil if there is none, or
+    /// if the systemd service reads its programs from that folder.
     static var nearestStack: String? {
         let folder = Self.enclosingFolders.first {
             (try? PluginDirectory(path: $0).list(suffixes: ProgramFiles.suffixes))?.isEmpty == false

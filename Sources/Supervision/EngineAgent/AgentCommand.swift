@@ -132,11 +132,13 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
 // MARK: Options
 
 extension Agent {
-    /// The visibility of advanced options in the help. Users of `holdfast-agent` rarely need them, so that program shows them only with `--help-hidden`.
+    /// The visibility of advanced options in the help. Users of `holdfast-agent` rarely need them, so that program
+    /// shows them only with `--help-hidden`.
     static var advancedVisibility: ArgumentVisibility { Self.runsStack ? .hidden : .default }
 }
 
-/// Makes a path absolute without resolving symbolic links. If the user has entered the current folder through a link, such as `current`, the result contains that link.
+/// Makes a path absolute without resolving symbolic links. If the user has entered the current folder through a link,
+/// such as `current`, the result contains that link.
 private func absolutePath(_ path: String) -> String {
     guard !path.hasPrefix("/") else { return path }
     let real = FileManager.default.currentDirectoryPath
@@ -192,7 +194,8 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
         self.stackFile?.deletingLastPathComponent().path ?? self.plugins.map(absolutePath)
     }
 
-    /// Where the agent's programs are declared. Nil if the agent is not a `StackAgent`, or if it reads the folder of the systemd service.
+    /// Where the agent's programs are declared. Nil if the agent is not a `StackAgent`, or if it reads the folder of
+    /// the systemd service.
     var stackLocation: StackLocation? {
         guard Program.runsStack, let directory = self.directory, !Program.isServiceFolder(directory) else { return nil }
         return realPath(of: directory).map {

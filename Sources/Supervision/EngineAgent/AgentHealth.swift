@@ -3,13 +3,17 @@ import HoldfastUtilities
 
 /// What `systemctl status` and `/health` say about the workers of an agent.
 package struct AgentHealth: Sendable {
-    /// Whether the agent has finished starting. Each essential worker must be ready, or wait on purpose as a standby, or be down because it or a worker that it needs is parked.
+    /// Whether the agent has finished starting. Each essential worker must be ready, or wait on purpose as a standby,
+    /// or be down because it or a worker that it needs is parked.
     package let isReady: Bool
-    /// Whether each essential worker is ready, or waits on purpose as a standby. If `holdfast-agent` has no essential programs, this applies to all programs that should run.
+    /// Whether each essential worker is ready, or waits on purpose as a standby. If `holdfast-agent` has no essential
+    /// programs, this applies to all programs that should run.
     let isHealthy: Bool
-    /// The first part of the status line, before `cause`. The program that uses this type can replace it with its own text.
+    /// The first part of the status line, before `cause`. The program that uses this type can replace it with its own
+    /// text.
     package var summary: String
-    /// The name and the problem of the first worker that is down for a reason of its own, and not because of a worker that it needs.
+    /// The name and the problem of the first worker that is down for a reason of its own, and not because of a worker
+    /// that it needs.
     var cause: String?
     /// Whether these values can change although the engine does nothing, for example because `cause` contains a
     /// countdown.
@@ -48,13 +52,15 @@ extension Engine {
         let own = essential?.flatMap { self.names(matching: $0) } ?? self.essentialByDefault(installed)
         let programs = plugins?.essentialWorkers.filter { !unrequested.contains($0) } ?? []
         let counted = programs.isEmpty && runsStack ? installed.map(\.name) : programs
-        // Find the programs that have been ready for less than a second. A program without a health check counts as ready once it starts, even if it then always fails at once.
+        // Find the programs that have been ready for less than a second. A program without a health check counts as
+        // ready once it starts, even if it then always fails at once.
         let justStarted = Set(
             installed.filter { ($0.generation == 1 || $0.attempt > 1) && $0.readyForMilliseconds ?? .max < 1_000 }.map(
                 \.name
             )
         )
-        // Find the workers that wait for their next start without having failed. For example, a worker that processes batches ends after each batch.
+        // Find the workers that wait for their next start without having failed. For example, a worker that processes
+        // batches ends after each batch.
         let pausing = installed.filter {
             $0.state == .backingOff && !$0.isFailing && programs.isEmpty
         }.map(\.name)
@@ -91,7 +97,9 @@ extension Engine {
         return health
     }
 
-    /// Returns the workers that determine the agent's health if the agent names none. Workers with a prefix in their name, such as `tenants/a`, count only if there are no others, because one failing tenant should not make the agent unhealthy.
+    /// Returns the workers that determine the agent's health if the agent names none. Workers with a prefix in their
+    /// name, such as `tenants/a`, count only if there are no others, because one failing tenant should not make the
+    /// agent unhealthy.
     private func essentialByDefault(_ installed: [ManifoldReport]) -> [String] {
         let workers = installed.filter { !self.isQuarantinable($0.name) }
         let outer = workers.filter { $0.prefix == nil }
@@ -100,7 +108,8 @@ extension Engine {
 }
 
 extension EngineReport {
-    /// Returns `workers`, plus every worker that waits only because some of them are unavailable, directly or indirectly.
+    /// Returns `workers`, plus every worker that waits only because some of them are unavailable, directly or
+    /// indirectly.
     fileprivate func addingWaiters(to workers: Set<String>) -> Set<String> {
         var names = workers
         var previousCount = 0

@@ -74,7 +74,8 @@ package struct AgentProcess: Sendable {
         // If the journal stops, writing to standard error raises SIGPIPE, which must not end the agent.
         signal(SIGPIPE, SIG_IGN)
         Self.silenceDispatch()
-        // systemd's watchdog aborts a hung service with a signal. Replace Swift's crash handler, which would not end the process after that signal.
+        // systemd's watchdog aborts a hung service with a signal. Replace Swift's crash handler, which would not end
+        // the process after that signal.
         if ServiceNotifier().watchdogTimeout != nil { holdfast_handle_crashes() }
     }
 
@@ -96,9 +97,11 @@ package struct AgentProcess: Sendable {
         return settings
     }
 
-    /// Calls `prepare`, which reads the settings and installs the workers. Then runs the engine, and exits the process when the engine has ended.
+    /// Calls `prepare`, which reads the settings and installs the workers. Then runs the engine, and exits the process
+    /// when the engine has ended.
     ///
-    /// The exit status is 0 after a clean shutdown. After an `ExitStatusError`, such as `ConfigurationError`, it is the status of that error. After any other error, it is 1.
+    /// The exit status is 0 after a clean shutdown. After an `ExitStatusError`, such as `ConfigurationError`, it is the
+    /// status of that error. After any other error, it is 1.
     package func run(_ prepare: () async throws -> any Supervised) async -> Never {
         // Handle SIGHUP before the settings are read, so that no change is missed.
         let reloads = await UnixSignalsSequence(trapping: .sighup)
@@ -154,7 +157,8 @@ package struct AgentProcess: Sendable {
     /// - Parameter problems: one problem in each line.
     private func reportFailure(_ problems: String) {
         for problem in problems.split(separator: "\n") {
-            // For `holdfast-agent`, do not say that the agent has failed, because the cause is one of the user's programs or files.
+            // For `holdfast-agent`, do not say that the agent has failed, because the cause is one of the user's
+            // programs or files.
             self.logger.log(
                 level: self.runsStack ? .error : .critical,
                 "\(self.runsStack ? "" : "the agent failed: ")\(problem)",
@@ -164,7 +168,8 @@ package struct AgentProcess: Sendable {
         ServiceNotifier().notify(.status(KnownSecrets.hide(in: "failed: \(problems.asOneLine)")))
     }
 
-    /// Raises the limit of open files as far as allowed. The usual limit of 1,024 is too low, because each connected client needs a file descriptor.
+    /// Raises the limit of open files as far as allowed. The usual limit of 1,024 is too low, because each connected
+    /// client needs a file descriptor.
     private static func raiseDescriptorLimit() {
         let resource = Int32(RLIMIT_NOFILE.rawValue)
         var limit = rlimit()

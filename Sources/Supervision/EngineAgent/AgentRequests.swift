@@ -15,7 +15,8 @@ struct AgentRequests: Sendable {
     private let reporter: SystemdReporter
     private let sink: LogSink
     private let reloads = SerialQueue()
-    /// Ensures that only one report is created at a time. A worker answers only one request for its details at a time, so a concurrent report would lack the worker's process id.
+    /// Ensures that only one report is created at a time. A worker answers only one request for its details at a time,
+    /// so a concurrent report would lack the worker's process id.
     private let reports = SerialQueue()
     private let latestReport = Locked<(requestedAt: Uptime, json: [UInt8])?>(nil)
     /// The callers that wait for the end of the engine, and its result once it is known.
@@ -25,7 +26,8 @@ struct AgentRequests: Sendable {
 
     func reload() async throws -> String { try await self.reloads.run { try await self.reporter.reload().get() } }
 
-    /// Answers the `stop` commands that wait for the engine to end. `problem` says why the shutdown was not clean, or is nil if it was clean.
+    /// Answers the `stop` commands that wait for the engine to end. `problem` says why the shutdown was not clean, or
+    /// is nil if it was clean.
     func engineHasEnded(problem: String?) {
         let result: Result<Void, any Error> = problem.map { .failure(ConfigurationError($0)) } ?? .success(())
         for waiter in self.end.withLock({ exchange(&$0, with: ([], result)).waiters }) { waiter.complete(result) }
@@ -52,7 +54,8 @@ struct AgentRequests: Sendable {
             }
         case .logs:
             let worker = parameters["name"]?.string
-            // Call `why` only to reject the name of an unknown worker. Skip this check if the agent logs to the journal, which can also have the lines of workers that no longer exist.
+            // Call `why` only to reject the name of an unknown worker. Skip this check if the agent logs to the
+            // journal, which can also have the lines of workers that no longer exist.
             if worker != nil, !self.sink.usesJournal {
                 _ = try await agent.control.call(EngineMethod.why.rawValue, parameters: parameters.serialized)
             }
@@ -93,7 +96,8 @@ struct AgentRequests: Sendable {
             )
         }
         let command = [.bounce: "restart", .park: "stop", .resume: "start"][method] ?? verb
-        // Without a journal, log most commands only at the level `debug`. The user already sees the lines that report the program's stop and start.
+        // Without a journal, log most commands only at the level `debug`. The user already sees the lines that report
+        // the program's stop and start.
         logger.log(
             level: self.sink.usesJournal || method == .signal ? .notice : .debug,
             "a command asked to \(command) \(name)",

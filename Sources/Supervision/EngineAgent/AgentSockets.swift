@@ -13,7 +13,8 @@ struct StackLocation {
 
 /// Locates the control sockets of all running copies of one agent program.
 ///
-/// An agent outside a service has its socket in a directory that only its user can access. The socket's name is derived from the folder of its stack, and the link `NAME.socket.file` leads to the stack's file.
+/// An agent outside a service has its socket in a directory that only its user can access. The socket's name is derived
+/// from the folder of its stack, and the link `NAME.socket.file` leads to the stack's file.
 struct AgentSockets {
     let program: String
 
@@ -23,9 +24,11 @@ struct AgentSockets {
         (user == geteuid() ? ProcessInfo.processInfo.environment["XDG_RUNTIME_DIR"] : nil) ?? "/run/user/\(user)"
     }
 
-    /// The directories in which a user's agents may have their sockets, in order of preference. There are several, because a cron job has no `XDG_RUNTIME_DIR`, and a read-only container can often write only to /dev/shm.
+    /// The directories in which a user's agents may have their sockets, in order of preference. There are several,
+    /// because a cron job has no `XDG_RUNTIME_DIR`, and a read-only container can often write only to /dev/shm.
     func directories(of user: uid_t = geteuid()) -> [String] {
-        // The containers of a Kubernetes pod share /dev/shm, but the same path can mean different folders in each of them. So the directory's name includes the container's mount namespace.
+        // The containers of a Kubernetes pod share /dev/shm, but the same path can mean different folders in each of
+        // them. So the directory's name includes the container's mount namespace.
         var mounts = stat()
         let container = stat("/proc/self/ns/mnt", &mounts) == 0 ? "-\(mounts.st_ino)" : ""
         let name = "\(self.program)-\(user)"
@@ -41,12 +44,14 @@ struct AgentSockets {
         return lstat(directory, &status) == 0 && status.st_uid == user && status.st_mode & 0o077 == 0
     }
 
-    /// Returns the socket path of the agent that runs the programs in `folder`. It contains a hash instead of the folder's name, because the path of a socket is limited to about 100 bytes.
+    /// Returns the socket path of the agent that runs the programs in `folder`. It contains a hash instead of the
+    /// folder's name, because the path of a socket is limited to about 100 bytes.
     static func socket(in directory: String, stack folder: String?) -> String {
         "\(directory)/\(folder.map { String(PluginFile.checksum(of: Array($0.utf8)), radix: 36) } ?? "engine").socket"
     }
 
-    /// Returns the possible socket paths of a user's agents for `folder`. An agent matches if its stack file was in this folder when it started, or is there now because a symbolic link has changed.
+    /// Returns the possible socket paths of a user's agents for `folder`. An agent matches if its stack file was in
+    /// this folder when it started, or is there now because a symbolic link has changed.
     private func sockets(of user: uid_t, stack folder: String?) -> [String] {
         self.directories(of: user).filter { Self.isPrivate($0, to: user) }.flatMap { directory in
             let links = ((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []).filter {
@@ -62,12 +67,14 @@ struct AgentSockets {
         return realPath(of: URL(filePath: file).deletingLastPathComponent().path)
     }
 
-    /// Whether the current user runs an agent for the programs in this folder, or has done so earlier and the file that declared them still exists. That file can have any name.
+    /// Whether the current user runs an agent for the programs in this folder, or has done so earlier and the file that
+    /// declared them still exists. That file can have any name.
     func hasStack(in folder: String) -> Bool {
         self.sockets(of: geteuid(), stack: folder).contains { access($0, F_OK) == 0 || access("\($0).file", F_OK) == 0 }
     }
 
-    /// Returns the socket of the user's agent that runs the programs in `folder`. That agent may be a systemd service. If `folder` is nil, returns the socket of the service.
+    /// Returns the socket of the user's agent that runs the programs in `folder`. That agent may be a systemd service.
+    /// If `folder` is nil, returns the socket of the service.
     func runningAgent(of user: uid_t = geteuid(), stack folder: String?) async -> String? {
         let isOwn = user == geteuid()
         let services =
@@ -83,7 +90,8 @@ struct AgentSockets {
         return self.sockets(of: user, stack: folder).first(where: Self.isListening)
     }
 
-    /// Searches the running agents of other users, which only root can do. Returns the agent of the first folder in `folders` that has one.
+    /// Searches the running agents of other users, which only root can do. Returns the agent of the first folder in
+    /// `folders` that has one.
     func agentOfOtherUser(stacks folders: [String?]) async -> (socket: String, user: uid_t, folder: String?)? {
         guard geteuid() == 0 else { return nil }
         func names(in path: String) -> [String] { (try? FileManager.default.contentsOfDirectory(atPath: path)) ?? [] }

@@ -16,7 +16,8 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
     private let linkedPlugins: [LinkedPlugin]
     private let loaded: Locked<LoadedSettings<Settings>>
 
-    /// Installs the graph and the plugins. Throws every problem as a `ConfigurationError`, because restarting the agent would not solve it.
+    /// Installs the graph and the plugins. Throws every problem as a `ConfigurationError`, because restarting the agent
+    /// would not solve it.
     package init(
         _ engine: Engine,
         settings: LoadedSettings<Settings>,
@@ -85,7 +86,8 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         }
         programConsole.withLock { $0 }?.align(contents?.graph.names ?? [])
         for name in settings.secretVariables { unsetenv(name) }
-        // If no program declares a lease, leave out the worker that connects to the cluster, so that it cannot affect the agent's health.
+        // If no program declares a lease, leave out the worker that connects to the cluster, so that it cannot affect
+        // the agent's health.
         let unused = contents?.hasLeasedProgram == true ? nil : Resource<any ProgramLeases>.programLeases.name
         let needed = own.filter { $0.name != unused }
         let changes = try await engine.reload(needed.adding { contents?.graph ?? Graph() }) {

@@ -19,7 +19,8 @@ struct CustomLogHandler: LogHandler {
     init(_ backend: any LogHandler, sink: LogSink) {
         self.backend = backend
         self.sink = sink
-        // Let the backend accept all levels, because this handler filters by `log-level` itself. A `MultiplexLogHandler` would otherwise filter the events again by its own levels.
+        // Let the backend accept all levels, because this handler filters by `log-level` itself. A
+        // `MultiplexLogHandler` would otherwise filter the events again by its own levels.
         self.backend.logLevel = .trace
     }
 
@@ -46,7 +47,8 @@ struct CustomLogHandler: LogHandler {
         self.backend.log(event: event)
     }
 
-    /// Returns the description of a value with all secrets hidden. Returns nil if the description contains no secret, so that the caller can keep the original value.
+    /// Returns the description of a value with all secrets hidden. Returns nil if the description contains no secret,
+    /// so that the caller can keep the original value.
     private static func redacted(_ value: Any) -> String? {
         let text = "\(value)"
         let hidden = KnownSecrets.hide(in: text)

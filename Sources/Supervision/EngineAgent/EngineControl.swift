@@ -23,9 +23,11 @@ package struct EngineControl: Sendable {
     package var faults: FaultHistory?
     /// The plugins, if the agent has a directory for them.
     package var plugins: ExternalWorkers?
-    /// The workers that only observe other workers. Their many inputs would clutter the output of `engine graph`, so it shows them only if they fail, or if the user asks for them.
+    /// The workers that only observe other workers. Their many inputs would clutter the output of `engine graph`, so it
+    /// shows them only if they fail, or if the user asks for them.
     package var observers: Set<String> = []
-    /// Whether `engine bounce` (restart) also starts a worker that an operator has parked (stopped). If false, as in a controller, the command is rejected for such a worker.
+    /// Whether `engine bounce` (restart) also starts a worker that an operator has parked (stopped). If false, as in a
+    /// controller, the command is rejected for such a worker.
     var bounceStartsParkedWorker = false
 
     var runsStack: Bool { self.plugins?.stack != nil }
@@ -157,7 +159,8 @@ package struct EngineControl: Sendable {
         return Data("{}".utf8)
     }
 
-    /// Saves that an operator has parked or resumed a worker, so that this still applies after the agent restarts. Returns false if writing to the disk fails.
+    /// Saves that an operator has parked or resumed a worker, so that this still applies after the agent restarts.
+    /// Returns false if writing to the disk fails.
     private func save(_ request: OperatorRequest, _ name: String) async throws -> Bool {
         let names = try await self.engine.savedParks(changedBy: request, name: name)
         guard let faults = self.faults, !names.isEmpty else { return true }

@@ -100,7 +100,8 @@ struct EngineSocket: Sendable {
                     length <= Self.longestLine, let line = received.readSlice(length: length)
                 {
                     received.moveReaderIndex(forwardBy: 1)
-                    // This write ignores task cancellation, so that the command `stop` still gets its response while the agent shuts down.
+                    // This write ignores task cancellation, so that the command `stop` still gets its response while
+                    // the agent shuts down.
                     try await channel.writeAndFlush(ByteBuffer(bytes: await self.response(to: line) + [10]))
                 }
                 received.discardReadBytes()

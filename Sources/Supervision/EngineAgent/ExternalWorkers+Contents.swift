@@ -35,7 +35,8 @@ extension ExternalWorkers {
 
         var essentialWorkers: [String] {
             let programs = self.versions.values.flatMap(\.programs)
-            // If a changed file is rejected, the previous version of its programs keeps running. For these programs, use the previous value of `essential`.
+            // If a changed file is rejected, the previous version of its programs keeps running. For these programs,
+            // use the previous value of `essential`.
             return Set(self.declaredEssential).subtracting(programs.map(\.name)).sorted()
                 + programs.filter(\.declaration.essential).map(\.name).sorted()
         }
@@ -61,12 +62,14 @@ extension ExternalWorkers {
             for (name, version) in self.versions {
                 guard let plugin = version.sharedObject else { continue }
                 do { self.versions[name]?.graph = try graph(plugin, name) } catch {
-                    // If a version of the plugin already runs, fail the whole reload instead of rejecting only this plugin. Otherwise, its old workers would keep running with the new settings.
+                    // If a version of the plugin already runs, fail the whole reload instead of rejecting only this
+                    // plugin. Otherwise, its old workers would keep running with the new settings.
                     guard self.previous[name] == nil else { throw error }
                     self.reject(name, PluginRejection(plugin: name, reason: .entryFailed("\(error)")))
                 }
             }
-            // Declare the external programs last, because they can depend on the workers of Swift plugins (`.so` files).
+            // Declare the external programs last, because they can depend on the workers of Swift plugins (`.so`
+            // files).
             let entries = self.versions.values.flatMap(\.programs)
             let set = try ProgramSet(
                 entries,
@@ -100,13 +103,15 @@ extension ExternalWorkers {
             if !self.refused.isEmpty { throw ConfigurationError(self.refused.map(\.reason).joined(separator: "\n")) }
         }
 
-        /// Accepts as many new or changed plugins as possible, and rejects those for which `problem` still reports a conflict.
+        /// Accepts as many new or changed plugins as possible, and rejects those for which `problem` still reports a
+        /// conflict.
         private mutating func rejectConflicts(_ problem: ([String: Version]) async -> InstallError?) async {
             guard await problem(self.versions) != nil else { return }
             var accepted = self.previous.filter { self.versions[$0.key] != nil }
             var remaining = self.versions
             var errors: [String: InstallError] = [:]
-            // Accepting one plugin can resolve the conflict of another, so repeat until a pass accepts no further plugin.
+            // Accepting one plugin can resolve the conflict of another, so repeat until a pass accepts no further
+            // plugin.
             var previousCount = 0
             while exchange(&previousCount, with: remaining.count) != remaining.count {
                 for (name, version) in remaining.sorted(by: { $0.key < $1.key }) {

@@ -7,9 +7,11 @@ import HoldfastCommandLineSupport
 import HoldfastUtilities
 import Logging
 
-/// Loads the Swift code of plugins from `.so` files. Only `holdfastd` can do that, because it exports the symbols that plugins link against.
+/// Loads the Swift code of plugins from `.so` files. Only `holdfastd` can do that, because it exports the symbols that
+/// plugins link against.
 package protocol SharedObjectLoader: Sendable {
-    /// Returns the main type of a plugin. Throws a `PluginRejection` if another version of the plugin is already loaded.
+    /// Returns the main type of a plugin. Throws a `PluginRejection` if another version of the plugin is already
+    /// loaded.
     func load(_ file: PluginFile, faults: FaultHistory?) throws -> any EnginePlugin.Type
 }
 
@@ -54,7 +56,8 @@ package struct ExternalWorkers: Sendable {
 
     /// The status for the agent's exit, if a program with `ends-stack` determines it.
     var exitStatus: Int32? {
-        // If the user has selected a program with `ends-stack`, and the agent stops before that program has ended by itself, exit with a failure. For example, interrupted tests have not passed.
+        // If the user has selected a program with `ends-stack`, and the agent stops before that program has ended by
+        // itself, exit with a failure. For example, interrupted tests have not passed.
         let wasInterrupted = self.current.versions.values.flatMap(\.programs).contains {
             $0.declaration.endsStack && self.stack?.selection.contains($0.name) == true
         }
@@ -110,7 +113,8 @@ package struct ExternalWorkers: Sendable {
     }
 
     private func readFiles(into contents: inout Contents) throws {
-        // Decide whether to reject program files that other users can change. For `.so` files, this check always applies.
+        // Decide whether to reject program files that other users can change. For `.so` files, this check always
+        // applies.
         let isProtected = self.stack?.file == nil && (self.protectsDeclarations || geteuid() == 0)
         let directory = try self.directory.resolved(isProtected: isProtected)
         let names = try self.stack?.file.map { [$0] } ?? directory.list(suffixes: [".so"] + ProgramFiles.suffixes)

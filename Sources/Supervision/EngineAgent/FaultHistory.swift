@@ -5,7 +5,8 @@ import HoldfastCCrash
 import HoldfastUtilities
 package import Logging
 
-/// Remembers across restarts which workers have crashed the process, and which ones an operator has parked (stopped). Keeps the affected workers parked; see `Manifold.quarantinable()`.
+/// Remembers across restarts which workers have crashed the process, and which ones an operator has parked (stopped).
+/// Keeps the affected workers parked; see `Manifold.quarantinable()`.
 ///
 /// Pass it to `EngineControl` and `ExternalWorkers`. Thread-safe.
 package struct FaultHistory: Sendable {
@@ -59,7 +60,8 @@ package struct FaultHistory: Sendable {
         self.update { $0.setVersion(checksum, of: plugin) }
     }
 
-    /// Returns why a plugin must not be loaded, if its code has repeatedly crashed the process outside any of its workers. Otherwise returns nil.
+    /// Returns why a plugin must not be loaded, if its code has repeatedly crashed the process outside any of its
+    /// workers. Otherwise returns nil.
     package func quarantineReason(of plugin: String) -> String? {
         self.current.quarantineReason(of: plugin, plugin: plugin)
     }

@@ -1,6 +1,7 @@
 import FoundationEssentials
 
-/// What an agent remembers across restarts: its crashes, and the workers that an operator has parked (stopped). Also decides which workers have crashed so often that they must stay stopped (quarantine).
+/// What an agent remembers across restarts: its crashes, and the workers that an operator has parked (stopped). Also
+/// decides which workers have crashed so often that they must stay stopped (quarantine).
 struct FaultRecord: Codable, Equatable, Sendable {
     struct Crash: Codable, Equatable, Sendable {
         /// The sequence number of the crash. It orders the crashes, because the wall clock can go back.
@@ -16,10 +17,12 @@ struct FaultRecord: Codable, Equatable, Sendable {
     private static let windowSeconds = 600.0
 
     private var crashes: [Crash] = []
-    /// For each worker or plugin, the number of the last crash before an operator resumed the worker or the plugin's file changed. Crashes up to this number no longer count.
+    /// For each worker or plugin, the number of the last crash before an operator resumed the worker or the plugin's
+    /// file changed. Crashes up to this number no longer count.
     private var cleared: [String: Int] = [:]
     private var pluginVersions: [String: UInt64] = [:]
-    /// When an operator has parked each worker. A name that ends with a slash stands for all workers whose names begin with it.
+    /// When an operator has parked each worker. A name that ends with a slash stands for all workers whose names begin
+    /// with it.
     private var parks: [String: Date] = [:]
 
     mutating func addCrash(worker: String?, plugin: String?, at time: Date) {
@@ -49,7 +52,8 @@ struct FaultRecord: Codable, Equatable, Sendable {
         }
     }
 
-    /// Returns the crashes that count against a worker: its own, and those in its plugin's code that cannot be attributed to any worker.
+    /// Returns the crashes that count against a worker: its own, and those in its plugin's code that cannot be
+    /// attributed to any worker.
     func crashes(of worker: String, plugin: String?) -> [Crash] {
         let cleared = max(self.cleared[worker] ?? 0, plugin.flatMap { self.cleared[$0] } ?? 0)
         return self.crashes.filter { crash in

@@ -10,7 +10,8 @@ struct GraphAgent<Program: Agent>: Supervised {
     private let configured: ConfiguredEngine<Program.Settings>
     private let options: RunOptions<Program>
     private let address: SocketAddressOption<Program>
-    /// Where the agent's programs are declared. This is determined only once, because a symbolic link in the path can change.
+    /// Where the agent's programs are declared. This is determined only once, because a symbolic link in the path can
+    /// change.
     private let location: StackLocation?
     private let selection: [String]
     private let process: AgentProcess

@@ -13,7 +13,8 @@ package struct PluginDirectory: Sendable, Hashable {
     /// The maximum number of plugins in a directory.
     static let largestCount = 256
 
-    /// Returns the same directory, with a path that contains no symbolic links. Throws an error if it is not a directory.
+    /// Returns the same directory, with a path that contains no symbolic links. Throws an error if it is not a
+    /// directory.
     ///
     /// - Parameter isProtected: whether to throw also if another user can change or replace the directory.
     package func resolved(isProtected: Bool = true) throws(PluginDirectoryError) -> PluginDirectory {
@@ -124,7 +125,8 @@ package enum PluginDirectoryError: Error, Sendable, Hashable, CustomStringConver
     }
 }
 
-/// A copy of a plugin's file in memory. The loader uses only this copy, so later changes to the file have no effect on it.
+/// A copy of a plugin's file in memory. The loader uses only this copy, so later changes to the file have no effect on
+/// it.
 package struct PluginFile: Sendable {
     /// The maximum size of a shared object, in bytes.
     package static let largestSize = 256 << 20

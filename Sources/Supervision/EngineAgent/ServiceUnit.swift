@@ -2,7 +2,8 @@
 struct ServiceUnit {
     enum Sandbox {
         case full
-        /// Keeps the privileges that an agent running as root needs to start programs as other users, and to send signals to them.
+        /// Keeps the privileges that an agent running as root needs to start programs as other users, and to send
+        /// signals to them.
         case keepingPrivileges
         case off
     }

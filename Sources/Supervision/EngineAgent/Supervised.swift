@@ -1,6 +1,7 @@
 package import DependencyEngine
 
-/// The interface through which an `AgentProcess` controls the agent or controller that it runs. `AgentProcess` may call the methods from any task.
+/// The interface through which an `AgentProcess` controls the agent or controller that it runs. `AgentProcess` may call
+/// the methods from any task.
 package protocol Supervised: Sendable {
     /// The engine with its manifolds, which must not run yet.
     var control: EngineControl { get }
@@ -25,7 +26,8 @@ package protocol Supervised: Sendable {
     /// Returns when the program's own threads have responded. The watchdog ends the process if this takes too long.
     func respond() async
 
-    /// Returns a message if an operator has intentionally caused the engine to end with `error`. The log then shows this message instead of a failure.
+    /// Returns a message if an operator has intentionally caused the engine to end with `error`. The log then shows
+    /// this message instead of a failure.
     func plannedEnd(after error: EngineError?) -> String?
 
     /// Returns the exit status after the engine has ended.

@@ -8,7 +8,8 @@ import Logging
 struct SystemdReporter: Sendable {
     /// While workers start or stop, the agent repeatedly asks systemd to extend its timeout by this time.
     private static let extraTime = Duration.seconds(30)
-    /// Multiplied by the number of workers, this is the pause between two reports of the engine. A report takes longer with more workers, so a large agent creates reports less often. With 10,000 workers, its status can be 3 s old.
+    /// Multiplied by the number of workers, this is the pause between two reports of the engine. A report takes longer
+    /// with more workers, so a large agent creates reports less often. With 10,000 workers, its status can be 3 s old.
     private static let pausePerWorker = Duration.microseconds(300)
 
     let agent: any Supervised
@@ -24,7 +25,9 @@ struct SystemdReporter: Sendable {
         self.agent.control.runsStack ? StackProgress(logger: self.logger) : nil
     }
 
-    /// Starts the tasks that report to systemd, which run until the process ends. The engine's thread wakes them, so they send nothing while that thread is blocked. Their errors are ignored, because they throw only if they are cancelled.
+    /// Starts the tasks that report to systemd, which run until the process ends. The engine's thread wakes them, so
+    /// they send nothing while that thread is blocked. Their errors are ignored, because they throw only if they are
+    /// cancelled.
     func start() {
         Task(executorPreference: Engine.threads) { try? await self.reportStatus() }
         Task(executorPreference: Engine.threads) { try? await self.reportStop() }
@@ -91,7 +94,8 @@ struct SystemdReporter: Sendable {
                 self.notifier.notify(.status(text))
             }
             lastText = text
-            // Ask systemd for more time only for a worker's first three attempts. Otherwise, a worker that keeps failing would make `systemctl start` wait forever.
+            // Ask systemd for more time only for a worker's first three attempts. Otherwise, a worker that keeps
+            // failing would make `systemctl start` wait forever.
             let isStarting = report.manifolds.contains {
                 [.starting, .started].contains($0.state) && $0.standby != true && $0.attempt <= 3
             }

@@ -14,9 +14,11 @@ public func runGuardStarter(socket: Int32) {
     _exit(0)
 }
 
-/// The starter: a single-threaded process that forks a *guard* for each program. A guard is the process that starts the program and later ends all its processes. Forking lets all guards share most of their memory.
+/// The starter: a single-threaded process that forks a *guard* for each program. A guard is the process that starts the
+/// program and later ends all its processes. Forking lets all guards share most of their memory.
 ///
-/// If a guard is killed, the starter adopts the guard's processes and kills them. The starter keeps the guard's socket open until then. So when that socket closes, the agent can be sure that no process is left.
+/// If a guard is killed, the starter adopts the guard's processes and kills them. The starter keeps the guard's socket
+/// open until then. So when that socket closes, the agent can be sure that no process is left.
 struct GuardStarter {
     static let guardName = "worker-guard"
     /// The maximum size of an encoded `Launch`, in bytes. It must fit into the default buffer of a socket.
@@ -90,7 +92,8 @@ struct GuardStarter {
         let (socket, output, errors) = attachments.descriptors
         defer { for stream in [output, errors] { close(stream) } }
         let launch = try? JSONDecoder().decode(Launch.self, from: Data(request))
-        // If the descriptors are missing from the request, report "too many open files". The kernel drops a message's descriptors if the receiver has reached that limit.
+        // If the descriptors are missing from the request, report "too many open files". The kernel drops a message's
+        // descriptors if the receiver has reached that limit.
         errno = EMFILE
         switch errors < 0 ? -1 : holdfast_fork() {
         case 0:
@@ -104,7 +107,8 @@ struct GuardStarter {
         }
     }
 
-    /// The main function of a forked guard process, which runs one program. If the agent is killed, the socket closes, and the guard kills the program.
+    /// The main function of a forked guard process, which runs one program. If the agent is killed, the socket closes,
+    /// and the guard kills the program.
     private static func runGuard(_ launch: Launch, socket: Int32, output: Int32, errors: Int32) {
         let starter = getppid()
         holdfast_become_guard(Self.guardName)
@@ -114,20 +118,24 @@ struct GuardStarter {
         // Let the program open its pipes as /dev/stdout and /dev/stderr after it has changed its user.
         for stream in [output, errors] where isatty(stream) == 0 { fchmod(stream, 0o666) }
         var agent = MessageSocket(closeDescriptors(except: socket))
-        // Standard input is a pipe that the guard keeps open, because some file watchers exit at the end of their input. If it were a terminal, programs would wait for a user's input. If it were a socket, bash would read ~/.bashrc as it does for a remote log-in.
+        // Standard input is a pipe that the guard keeps open, because some file watchers exit at the end of their
+        // input. If it were a terminal, programs would wait for a user's input. If it were a socket, bash would read
+        // ~/.bashrc as it does for a remote log-in.
         var input: [Int32] = [-1, -1]
         if isatty(STDOUT_FILENO) == 1, holdfast_pipe(&input) == 0 {
             dup2(input[0], STDIN_FILENO)
             close(input[0])
         }
         GuardedProgram.run(launch, supervisor: &agent) { program in
-            // Do not run the program if this guard's parent, the starter process, has ended. If the guard were then killed, nothing would end the program. The agent restarts the program under a new starter.
+            // Do not run the program if this guard's parent, the starter process, has ended. If the guard were then
+            // killed, nothing would end the program. The agent restarts the program under a new starter.
             guard getppid() != starter else { return }
             program.fail("\(launch.executable) was stopped, because the process \(HOLDFAST_GUARD_STARTER) was killed")
         }
     }
 
-    /// Reaps the children that have ended. Sends SIGCONT to suspended guards, because they must be able to stop their programs on time.
+    /// Reaps the children that have ended. Sends SIGCONT to suspended guards, because they must be able to stop their
+    /// programs on time.
     private mutating func reap() {
         var status: Int32 = 0
         while case let child = waitpid(-1, &status, WNOHANG | WUNTRACED), child > 0 {

@@ -6,7 +6,8 @@ import HoldfastProcesses
 import HoldfastUtilities
 import Logging
 
-/// The agent's handle for a running program. A separate guard process starts the program, and later ends all its processes. Thread-safe.
+/// The agent's handle for a running program. A separate guard process starts the program, and later ends all its
+/// processes. Thread-safe.
 final class GuardedProcess: Sendable {
     /// What the guard and the program have reported so far.
     struct State: Sendable {
@@ -53,9 +54,11 @@ final class GuardedProcess: Sendable {
     /// The task that collects the program's standard output. Its result is nil if the output exceeds the size limit.
     private let capture: Task<[UInt8]?, Never>?
 
-    /// Starts a program, and waits until it runs. With an `outputLimit`, its standard output is stored instead of logged.
+    /// Starts a program, and waits until it runs. With an `outputLimit`, its standard output is stored instead of
+    /// logged.
     ///
-    /// If the calling task runs under leases (`Permits.current`), the program gets their environment variables, and is stopped before they end.
+    /// If the calling task runs under leases (`Permits.current`), the program gets their environment variables, and is
+    /// stopped before they end.
     init(
         _ program: Program,
         stopTime: Duration,
@@ -116,7 +119,8 @@ final class GuardedProcess: Sendable {
                 setter.update { $0.apply(report, now: .sinceBoot()) }
             }
             if state.current.outcome == nil {
-                // The guard process was killed. Its parent, the starter, normally cleans up then. Do so here too, in case the starter was also killed.
+                // The guard process was killed. Its parent, the starter, normally cleans up then. Do so here too, in
+                // case the starter was also killed.
                 if let id = state.current.id { Glibc.kill(-id, SIGKILL) }
                 program.service().floatingAddress?.remove()
                 NotifySocket.remove(state.current.notifySocket)
@@ -127,7 +131,8 @@ final class GuardedProcess: Sendable {
                 }
             }
             permits.programEnded()
-            // Do not wait long for the end of the output, because an unrelated process may have received the pipe and keep it open.
+            // Do not wait long for the end of the output, because an unrelated process may have received the pipe and
+            // keep it open.
             for stream in streams.values { stream.closeSoon() }
             log.enter(.ended)
             await logging
@@ -139,13 +144,15 @@ final class GuardedProcess: Sendable {
 
     deinit { close(self.requests.descriptor) }
 
-    /// Why the guard process has stopped the program, if the reason is the end of a lease or another `Permit`. Otherwise nil.
+    /// Why the guard process has stopped the program, if the reason is the end of a lease or another `Permit`.
+    /// Otherwise nil.
     var lateReason: String? { self.state.current.isLate ? self.permits.endReason : nil }
 
     /// Why the guard has killed processes of the program, if it has.
     var killCause: StopRules.KillCause? { self.state.current.outcome?.killCause }
 
-    /// Advice for a program that has exited with 0, but has left a process in the background. The text begins with the word "left", so the caller must put a subject before it.
+    /// Advice for a program that has exited with 0, but has left a process in the background. The text begins with the
+    /// word "left", so the caller must put a subject before it.
     var backgroundHint: String? {
         guard let outcome = self.state.current.outcome, outcome.termination == .exited(0) else { return nil }
         return outcome.leftBehind.map {
@@ -153,7 +160,8 @@ final class GuardedProcess: Sendable {
         }
     }
 
-    /// Waits until the program has started, and returns the id of its first process. Returns nil if the program could not start.
+    /// Waits until the program has started, and returns the id of its first process. Returns nil if the program could
+    /// not start.
     private static func firstProcess(in state: Watched<State>) async -> pid_t? {
         await state.changes().first { $0.id != nil || $0.outcome != nil }?.id
     }
@@ -188,7 +196,8 @@ final class GuardedProcess: Sendable {
         }
     }
 
-    /// Waits until the program's last process has ended, even if the task is cancelled. Returns the exit status of the program's first process.
+    /// Waits until the program's last process has ended, even if the task is cancelled. Returns the exit status of the
+    /// program's first process.
     func status() async throws -> Int32 {
         await self.supervision.value
         try Task.checkCancellation()
@@ -199,7 +208,8 @@ final class GuardedProcess: Sendable {
         return termination.exitStatus
     }
 
-    /// Waits until the program's standard output ends, and returns it. If the output exceeds the size limit, kills the program and returns nil.
+    /// Waits until the program's standard output ends, and returns it. If the output exceeds the size limit, kills the
+    /// program and returns nil.
     func output() async -> [UInt8]? {
         guard let capture = self.capture else { return [] }
         let bytes = await capture.value

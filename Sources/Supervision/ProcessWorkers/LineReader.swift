@@ -8,7 +8,8 @@ import NIOPosix
 struct LineReader: Sendable {
     private let input: NIOAsyncChannel<ByteBuffer, Never>
 
-    /// Reads from a duplicate of `descriptor`, and closes the duplicate at the end of the input. Both descriptors become non-blocking.
+    /// Reads from a duplicate of `descriptor`, and closes the duplicate at the end of the input. Both descriptors
+    /// become non-blocking.
     init(copyOf descriptor: Int32) async throws {
         let copy = fcntl(descriptor, F_DUPFD_CLOEXEC, 3)
         guard copy >= 0 else { throw ProgramError("cannot copy a descriptor", errno) }
@@ -49,7 +50,8 @@ struct LineReader: Sendable {
         if line.count > 0 { await body(line.take()) }
     }
 
-    /// Calls `body` with one or more whole lines at a time, until the input ends. Each line ends with a line feed. This method adds one if the last line lacks it, and to split a line that exceeds `limit` bytes.
+    /// Calls `body` with one or more whole lines at a time, until the input ends. Each line ends with a line feed. This
+    /// method adds one if the last line lacks it, and to split a line that exceeds `limit` bytes.
     ///
     /// - Parameter line: collects the bytes after the last line feed.
     func forEachBatch(splittingAt limit: Int, in line: UnfinishedLine, _ body: ([UInt8]) async -> Void) async {

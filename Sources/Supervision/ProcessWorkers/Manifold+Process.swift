@@ -39,7 +39,8 @@ extension Manifold {
         }
     }
 
-    /// Declares a manifold called `name` that runs an external program. Other manifolds can depend on it as a `Resource<Void>`.
+    /// Declares a manifold called `name` that runs an external program. Other manifolds can depend on it as a
+    /// `Resource<Void>`.
     public static func process<each I: Input>(
         _ name: String,
         needs input: repeat each I,

@@ -4,11 +4,13 @@ import HoldfastProcesses
 import HoldfastUtilities
 import Logging
 
-/// The worker that runs one external program, and passes its sd_notify(3) messages on to the engine. If the program needs a `Permit`, such as a lease, the worker waits for it as a standby.
+/// The worker that runs one external program, and passes its sd_notify(3) messages on to the engine. If the program
+/// needs a `Permit`, such as a lease, the worker waits for it as a standby.
 ///
 /// If the program is a job, the worker becomes ready when the program has succeeded and its permit is released.
 struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
-    /// The guard process kills a program that has not stopped in time. The engine waits this much longer than the guard does, so that it receives the guard's report.
+    /// The guard process kills a program that has not stopped in time. The engine waits this much longer than the guard
+    /// does, so that it receives the guard's report.
     private static let killTime = Duration.seconds(2)
 
     private var program: Program
@@ -66,7 +68,8 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
         try await context.run(under: permit) {
             guard !context.stop.isDraining else { return }
             try await self.start()
-            // `endStandby` starts the tasks of the health checks. Call it inside this closure, so that they too run only while the permit is valid.
+            // `endStandby` starts the tasks of the health checks. Call it inside this closure, so that they too run
+            // only while the permit is valid.
             context.endStandby()
             try await self.supervise(context)
         }
@@ -107,9 +110,12 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
         } catch is CancellationError where process.killCause != nil {
             throw ProgramError(description: self.program.explain(.request))
         }
-        // If the program was stopped because its lease is ending, `forwardReports` has requested a restart. Wait for the engine's stop request, which comes after the dependents have stopped.
+        // If the program was stopped because its lease is ending, `forwardReports` has requested a restart. Wait for
+        // the engine's stop request, which comes after the dependents have stopped.
         if process.state.current.isLate { await context.stop.wait() }
-        // If the program has ended unexpectedly, record a failure for its lease, so that other hosts get the lease first. The engine does not always do so itself: it sees no failure if the program's exit ends a batch or shuts the agent down.
+        // If the program has ended unexpectedly, record a failure for its lease, so that other hosts get the lease
+        // first. The engine does not always do so itself: it sees no failure if the program's exit ends a batch or
+        // shuts the agent down.
         if !context.stop.isDraining, status != 0 || self.isService { context.stop.followsFailure = true }
         if self.isJob || self.program.onExit != nil, let hint = process.backgroundHint {
             context.logger.warning("it has \(hint)")
@@ -121,7 +127,8 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
         if context.stop.isRequested, let cause = process.killCause {
             throw ProgramError(status: 128 + SIGKILL, description: self.program.explain(cause))
         }
-        // A job that is asked to stop is not expected to finish its work, so any exit status then counts as a clean stop.
+        // A job that is asked to stop is not expected to finish its work, so any exit status then counts as a clean
+        // stop.
         if self.isJob, status == 0 || context.stop.isRequested { return }
         guard context.stop.isRequested, [0, 128 + self.program.stopSignal.number].contains(status) else {
             throw process.error(status)

@@ -3,7 +3,8 @@ import Glibc
 import HoldfastProcesses
 public import Logging
 
-/// An external program with its arguments and environment. The total size of the arguments and the environment is limited to about 128 KiB.
+/// An external program with its arguments and environment. The total size of the arguments and the environment is
+/// limited to about 128 KiB.
 public struct Program: Sendable {
     /// A signal that asks a program to stop.
     public struct Signal: Hashable, Sendable {
@@ -36,16 +37,20 @@ public struct Program: Sendable {
     public var directory: String?
     /// The signal that asks the program to stop.
     public var stopSignal: Signal
-    /// Whether all processes of the program get the stop signal at once, as with systemd's `KillMode=control-group`. Otherwise, only the program's main process gets it.
+    /// Whether all processes of the program get the stop signal at once, as with systemd's `KillMode=control-group`.
+    /// Otherwise, only the program's main process gets it.
     public var signalsAll: Bool
     /// The name or number of the user as which the program runs, with all groups of this user. The agent must run as
     /// root for this.
     public var user: String?
-    /// The maximum average number of output lines that are logged per second, from 1 to 10,000. A burst may have 50 times as many lines. Nil means 100 for the journal and other log handlers, and no limit if the agent logs to its standard streams.
+    /// The maximum average number of output lines that are logged per second, from 1 to 10,000. A burst may have 50
+    /// times as many lines. Nil means 100 for the journal and other log handlers, and no limit if the agent logs to its
+    /// standard streams.
     public var logLinesPerSecond: Int?
     /// Whether an agent without a journal writes the program's lines unchanged, for example because they are JSON.
     public var hasRawOutput: Bool
-    /// An IP address that is added to this host's network device while the program runs. The program must hold a lease of at least 10 s, and the agent must run as root.
+    /// An IP address that is added to this host's network device while the program runs. The program must hold a lease
+    /// of at least 10 s, and the agent must run as root.
     public var floatingAddress: (address: String, device: String)?
     /// The command line, if the program was created with `init(shell:)`.
     private(set) var shellLine: String?
@@ -53,7 +58,8 @@ public struct Program: Sendable {
     private var executableInLine: String?
     /// Whether messages name the keys of a program file, instead of the properties of this type.
     package var isFromFile = false
-    /// Called with the exit status if the program ends by itself. If it is set, such an exit is not a failure, and this function must shut the engine down.
+    /// Called with the exit status if the program ends by itself. If it is set, such an exit is not a failure, and this
+    /// function must shut the engine down.
     package var onExit: (@Sendable (Int32) throws -> Void)?
     /// Waits for the program's `Permit`, such as a lease, and returns it. Nil if the program needs none.
     package var acquirePermit: (@Sendable (PermitRequest) async throws -> any Permit)?
@@ -147,7 +153,8 @@ public struct Program: Sendable {
         throw ProgramError(description: problem)
     }
 
-    /// The name of the executable, and the paths at which to look for it. Nil if the shell would search its own default directories.
+    /// The name of the executable, and the paths at which to look for it. Nil if the shell would search its own default
+    /// directories.
     private var executablePaths: (executable: String, paths: [String])? {
         let hasSearchPath = self.environment["PATH"] != nil || getenv("PATH") != nil
         if self.executableInLine?.contains("/") == false, !hasSearchPath { return nil }
@@ -156,9 +163,11 @@ public struct Program: Sendable {
         return (executable, paths.map { $0.hasPrefix("/") ? $0 : "\(self.directory ?? ".")/\($0)" })
     }
 
-    /// Runs the program until it ends, for example in a `Manifold.job` or a probe, and logs its output with `Logger.current`.
+    /// Runs the program until it ends, for example in a `Manifold.job` or a probe, and logs its output with
+    /// `Logger.current`.
     ///
-    /// If the task is cancelled, this method sends the stop signal, and kills all processes after `stopTime`. If the calling worker runs under a lease, the program gets the fencing token, and is stopped before the lease expires.
+    /// If the task is cancelled, this method sends the stop signal, and kills all processes after `stopTime`. If the
+    /// calling worker runs under a lease, the program gets the fencing token, and is stopped before the lease expires.
     ///
     /// - Throws: `ProgramError` unless the exit status is 0, or `CancellationError` if the task is cancelled.
     public func run(logLevel: Logger.Level = .info, stopTime: Duration = .seconds(3)) async throws {
@@ -203,7 +212,8 @@ public struct Program: Sendable {
                 try await Permits.$current.withValue(.current.adding(own: coverage)) { try await run(own: permit) }
             )
         } catch { result = .failure(error) }
-        // Count only an error with an exit status as a failure. If the program was stopped because its lease was ending, the error has no status.
+        // Count only an error with an exit status as a failure. If the program was stopped because its lease was
+        // ending, the error has no status.
         let hasFailed = if case .failure(let error as ProgramError) = result { error.status != nil } else { false }
         await coverage.end(hasFailed: hasFailed)
         return try result.get()
@@ -239,7 +249,8 @@ public struct ProgramError: Error, Hashable, CustomStringConvertible {
 }
 
 extension ProgramError: ExitError {
-    /// Whether this exit is harmless while the engine shuts down. Some platforms send SIGTERM to all processes at once, so a program can end before the engine asks it to.
+    /// Whether this exit is harmless while the engine shuts down. Some platforms send SIGTERM to all processes at once,
+    /// so a program can end before the engine asks it to.
     package var isNormalInShutdown: Bool { self.status == 0 || self.status == 128 + SIGTERM }
 
     init(_ problem: String, _ code: Int32) { self.init(description: "\(problem): \(String(cString: strerror(code)))") }

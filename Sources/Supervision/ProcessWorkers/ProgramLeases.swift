@@ -7,11 +7,13 @@ package struct PermitRequest: Sendable {
     package let timeToFail: Duration
     /// Returns why this host could not run the program now, or nil if it could. It can block.
     package let hostProblem: @Sendable () -> String?
-    /// Called with a description of what the program waits for, and with whether another copy of the program holds the lease.
+    /// Called with a description of what the program waits for, and with whether another copy of the program holds the
+    /// lease.
     package let onWait: @Sendable (String, _ isActiveElsewhere: Bool) -> Void
 }
 
-/// Lets a program that declares `lease:` in its file run only while it holds that lease. An agent provides this if it can connect to a cluster.
+/// Lets a program that declares `lease:` in its file run only while it holds that lease. An agent provides this if it
+/// can connect to a cluster.
 package protocol ProgramLeases: Sendable {
     /// Returns a copy of `program` that runs only while it holds this lease.
     func program(_ program: Program, holding lease: String, on terms: ServiceLease) throws -> Program

@@ -26,7 +26,8 @@ struct OutputLimiter {
         self.dropped += 1
     }
 
-    /// Returns the lines that may be logged now, and how many dropped lines to report. If `isEnd` is true, returns all waiting lines regardless of the rate.
+    /// Returns the lines that may be logged now, and how many dropped lines to report. If `isEnd` is true, returns all
+    /// waiting lines regardless of the rate.
     mutating func take(now: Uptime, isEnd: Bool = false) -> (lines: [ProgramLine], dropped: Int) {
         var lines: [ProgramLine] = []
         let isWarningDue = self.dropped > 0 && (isEnd || self.warnings.take(now: now))
@@ -40,7 +41,8 @@ struct OutputLimiter {
 
 /// Passes the output of a program to the agent's console, or else to `Logger.current`. Thread-safe.
 struct ProgramLog: Sendable {
-    /// The phase of the program. It determines how many bytes of output are buffered for a slow reader before the program's writes block.
+    /// The phase of the program. It determines how many bytes of output are buffered for a slow reader before the
+    /// program's writes block.
     enum Stage: Comparable {
         case running, stopping, ended
 
@@ -61,7 +63,8 @@ struct ProgramLog: Sendable {
     private static let longestLine = 48 << 10
     private static let longestConsoleLine = 1 << 20
 
-    /// The console that shows lines without a final line feed, such as progress bars. It is used even if complete lines go to the journal.
+    /// The console that shows lines without a final line feed, such as progress bars. It is used even if complete lines
+    /// go to the journal.
     private let display: (any ProgramConsole)?
     let console: (any ProgramConsole)?
     private let worker = Logger.current[metadataKey: "manifold"]?.description ?? Logger.current.label
@@ -153,7 +156,8 @@ struct ProgramLog: Sendable {
         if let console = self.console { return console.write(line.bytes + [UInt8(ascii: "\n")], from: line.source) }
         var logger = Logger.current
         let level = line.priority.map { Self.levels[$0] } ?? self.level
-        // Output below the level `info`, such as that of a health check, is logged only if the log level allows it. All other output is always logged.
+        // Output below the level `info`, such as that of a health check, is logged only if the log level allows it. All
+        // other output is always logged.
         guard self.level >= .info else { return logger.log(level: level, "\(line.text)") }
         logger.logLevel = .trace
         logger.log(level: level, "\(line.text)", metadata: [ProgramLine.metadataKey: .stringConvertible(line)])

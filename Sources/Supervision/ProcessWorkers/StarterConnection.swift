@@ -8,7 +8,8 @@ import HoldfastUtilities
 
 /// The agent's connection to its `GuardStarter`.
 struct StarterConnection {
-    /// The process state that programs inherit from the agent through the `GuardStarter` process. If this state changes, the agent must launch a new starter.
+    /// The process state that programs inherit from the agent through the `GuardStarter` process. If this state
+    /// changes, the agent must launch a new starter.
     private struct Inherited: Equatable {
         var environment = ProcessInfo.processInfo.environment
         var directory = FileManager.default.currentDirectoryPath
@@ -26,7 +27,8 @@ struct StarterConnection {
     /// The starters that have not been reaped.
     private var processes: [pid_t] = []
 
-    /// Asks the `GuardStarter` process to fork a guard process for a program. The guard receives copies of the descriptors.
+    /// Asks the `GuardStarter` process to fork a guard process for a program. The guard receives copies of the
+    /// descriptors.
     static func start(_ launch: Launch, socket: Int32, output: Int32, errors: Int32) async throws {
         let request = Array(try JSONEncoder().encode(launch))
         guard request.count <= GuardStarter.largestRequest else {
@@ -44,7 +46,8 @@ struct StarterConnection {
         }
     }
 
-    /// Waits briefly for the `GuardStarter` process to end before the agent exits. Otherwise, systemd would kill that process and log a message about it.
+    /// Waits briefly for the `GuardStarter` process to end before the agent exits. Otherwise, systemd would kill that
+    /// process and log a message about it.
     private mutating func end() {
         if let current = self.current.take() { close(current.socket) }
         for _ in 0..<100 where !self.processes.isEmpty {

@@ -49,7 +49,8 @@ final class UnfinishedLine: Sendable {
         }
     }
 
-    /// Ends a line that has become too long, and returns it. If its last bytes may be the beginning of a secret, they move to the next line, so that the secret stays whole and can be hidden.
+    /// Ends a line that has become too long, and returns it. If its last bytes may be the beginning of a secret, they
+    /// move to the next line, so that the secret stays whole and can be hidden.
     func split() -> [UInt8] {
         let line = self.take()
         let length = KnownSecrets.safeLength(of: line)

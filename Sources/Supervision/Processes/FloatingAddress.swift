@@ -3,7 +3,8 @@ import Glibc
 import HoldfastCProcess
 import HoldfastUtilities
 
-/// An IPv4 or IPv6 address that is assigned to a host only while that host runs a program under a lease. The methods can block.
+/// An IPv4 or IPv6 address that is assigned to a host only while that host runs a program under a lease. The methods
+/// can block.
 package struct FloatingAddress: Codable, Sendable {
     /// The longest lifetime of the address, in seconds. It must be short, because the kernel does not count the time
     /// while the host is suspended.
@@ -43,7 +44,8 @@ package struct FloatingAddress: Codable, Sendable {
     /// added.
     fileprivate func renew(until deadline: Uptime) throws(LaunchError) -> Bool {
         try self.require(holdfast_check_link(self.device))
-        // End the lifetime at least 1.5 s before the deadline, because the kernel can remove an expired address more than a second late.
+        // End the lifetime at least 1.5 s before the deadline, because the kernel can remove an expired address more
+        // than a second late.
         func lifetime() -> Int64 {
             min((deadline - .sinceBoot() - .milliseconds(1_500)).components.seconds, Self.longestLifetime)
         }
@@ -54,7 +56,8 @@ package struct FloatingAddress: Codable, Sendable {
                 holdfast_add_address(self.device, self.bytes, self.bytes.count, self.prefix, UInt32(seconds), &isNew)
             )
             wasMissing = wasMissing ?? isNew
-            // Repeat if the lifetime that was just set is now too long for the deadline. This happens if this process was suspended after it had read the clock.
+            // Repeat if the lifetime that was just set is now too long for the deadline. This happens if this process
+            // was suspended after it had read the clock.
             if lifetime() == seconds { return wasMissing == true }
         }
         if wasMissing != nil || .sinceBoot() >= deadline { self.remove() }
@@ -77,7 +80,8 @@ package struct FloatingAddress: Codable, Sendable {
     }
 }
 
-/// Keeps renewing a floating address in a program's guard process. It uses another thread, because the guard must stop the program on time, and so must not wait for the kernel's network lock.
+/// Keeps renewing a floating address in a program's guard process. It uses another thread, because the guard must stop
+/// the program on time, and so must not wait for the kernel's network lock.
 struct AddressKeeper {
     private static let announcementCount = 3
 

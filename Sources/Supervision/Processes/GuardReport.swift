@@ -4,7 +4,8 @@ package import Glibc
 /// A message from a supervisor (an agent or `lease run`) to the guard process that has started a program.
 package enum GuardRequest: Codable, Sendable {
     case event(StopRules.Event)
-    /// Asks the guard to send a signal to the program's first process. Only the guard, as its parent, can be sure that the process id has not been reused.
+    /// Asks the guard to send a signal to the program's first process. Only the guard, as its parent, can be sure that
+    /// the process id has not been reused.
     case signal(Int32)
     /// `lease run` has received a signal. If `isForGroup` is true, all processes in its process group have received it
     /// too.
@@ -15,7 +16,8 @@ package enum GuardRequest: Codable, Sendable {
 
 /// A message from a guard to its supervisor, which is an agent or `lease run`.
 package enum GuardReport: Codable, Sendable {
-    /// The program's first process has started. If the guard is killed later, the supervisor must remove the file at `notifySocket`.
+    /// The program's first process has started. If the guard is killed later, the supervisor must remove the file at
+    /// `notifySocket`.
     case started(pid_t, notifySocket: String?)
     /// The text of a message of sd_notify(3).
     case notification(String)
@@ -31,7 +33,8 @@ package struct ProgramOutcome: Codable, Sendable {
     package var termination: Termination?
     /// How long the first process has run.
     package var runTime = Duration.zero
-    /// Whether a deadline for stopping the program, which comes from its lease, passed while any of its processes still ran.
+    /// Whether a deadline for stopping the program, which comes from its lease, passed while any of its processes still
+    /// ran.
     package var isLate = false
     /// Set if the guard had to kill processes.
     package var killCause: StopRules.KillCause?
@@ -65,7 +68,8 @@ package struct MessageSocket: Sendable {
     /// Whether a complete message has already been read.
     var hasMessage: Bool { self.unread.contains(UInt8(ascii: "\n")) }
 
-    /// Returns up to `limit` complete messages. If none is buffered, first reads from the socket once. Returns `nil` if the other process has ended.
+    /// Returns up to `limit` complete messages. If none is buffered, first reads from the socket once. Returns `nil` if
+    /// the other process has ended.
     package mutating func receive<Message: Decodable>(_: Message.Type, limit: Int = .max) -> [Message]? {
         if !self.hasMessage {
             guard let bytes = readBytes(from: self.descriptor) else { return nil }

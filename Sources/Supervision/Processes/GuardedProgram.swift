@@ -2,11 +2,13 @@ import Glibc
 import HoldfastCProcess
 import HoldfastUtilities
 
-/// The main logic of a guard, which is the helper process that runs one program. Starts the program, carries out the `StopRules`, and reports to the supervisor (an agent or `lease run`).
+/// The main logic of a guard, which is the helper process that runs one program. Starts the program, carries out the
+/// `StopRules`, and reports to the supervisor (an agent or `lease run`).
 ///
 /// The guard must block all signals. This type never waits for the supervisor while the program runs.
 package struct GuardedProgram {
-    /// The longest single wait in `poll` while the program has a deadline. `poll` does not count the time while the machine is suspended, so a longer wait could miss the deadline.
+    /// The longest single wait in `poll` while the program has a deadline. `poll` does not count the time while the
+    /// machine is suspended, so a longer wait could miss the deadline.
     private static let longestPause = Duration.milliseconds(500)
 
     private let firstProcess: pid_t
@@ -17,7 +19,8 @@ package struct GuardedProgram {
     private var hasSupervisor = true
     private let notifications: NotifySocket?
     private let childEvents = holdfast_child_events()
-    /// The program's processes, as found by periodic searches. Nil if the program has no deadlines. The guard then searches only when it must send signals.
+    /// The program's processes, as found by periodic searches. Nil if the program has no deadlines. The guard then
+    /// searches only when it must send signals.
     private var known: KnownProcesses?
     private var address: AddressKeeper?
     private var hasKilledKnown = false
@@ -86,7 +89,8 @@ package struct GuardedProgram {
             }
         case .received(let number, let isForGroup):
             let isStop = number == SIGTERM || number == self.rules.options.signal && !isForGroup
-            // If the first process has exited with 0 and the signal now interrupts its background jobs, report the signal. The status 0 would suggest that the whole command has succeeded.
+            // If the first process has exited with 0 and the signal now interrupts its background jobs, report the
+            // signal. The status 0 would suggest that the whole command has succeeded.
             if isStop || number == SIGINT, self.outcome.termination == .exited(0) {
                 self.outcome.termination = .signalled(number)
             }
@@ -105,7 +109,8 @@ package struct GuardedProgram {
                 kill(process.id, number)
             }
         }
-        // Make sure that background jobs are stopped if the interrupt ends the script. The shell does not end these jobs, and they ignore SIGINT.
+        // Make sure that background jobs are stopped if the interrupt ends the script. The shell does not end these
+        // jobs, and they ignore SIGINT.
         if isInterrupt { self.handle(.interrupted) }
     }
 
@@ -137,7 +142,8 @@ package struct GuardedProgram {
             self.supervisor.send(GuardReport.ended(self.outcome))
             return nil
         }
-        // Read the supervisor's requests before checking the deadlines. A request may postpone a deadline that has passed while the guard was busy.
+        // Read the supervisor's requests before checking the deadlines. A request may postpone a deadline that has
+        // passed while the guard was busy.
         if self.hasSupervisor, self.supervisor.hasMessage || self.isSupervisor(readyFor: POLLIN) {
             return self.receive()
         }
@@ -152,7 +158,8 @@ package struct GuardedProgram {
         let isSearching = self.known.map { $0.nextSearch <= .sinceBoot() } ?? false
         if isSearching { self.searchResult = self.known?.continueSearch() }
 
-        // If the supervisor is not reading the guard's reports, leave the program's sd_notify(3) messages unread, because forwarding them would block.
+        // If the supervisor is not reading the guard's reports, leave the program's sd_notify(3) messages unread,
+        // because forwarding them would block.
         let canReport = self.canReport
         var events = [
             pollfd(fd: self.childEvents, events: Int16(POLLIN), revents: 0),
@@ -187,7 +194,8 @@ package struct GuardedProgram {
             return
         }
         self.address?.beginRemoval()
-        // Kill the known processes before searching for others. A search is slow while these processes compete with the guard for the processor.
+        // Kill the known processes before searching for others. A search is slow while these processes compete with the
+        // guard for the processor.
         var killedGroups: Set<pid_t> = []
         if !exchange(&self.hasKilledKnown, with: true) {
             if self.outcome.termination == nil { self.killWithGroup(self.firstProcess, &killedGroups) }

@@ -1,8 +1,10 @@
 package import Glibc
 
-// The functions with which an agent or `lease run` starts a helper process, and with which both sides set up their connection.
+// The functions with which an agent or `lease run` starts a helper process, and with which both sides set up their
+// connection.
 
-/// Starts the current executable again under another process name, with all signals blocked. Returns the process id, or nil and `errno`.
+/// Starts the current executable again under another process name, with all signals blocked. Returns the process id, or
+/// nil and `errno`.
 ///
 /// The new process inherits `descriptor`, and receives its number as the only argument.
 package func startOwnProgram(as name: String, passing descriptor: Int32) -> pid_t? {

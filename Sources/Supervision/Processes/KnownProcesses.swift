@@ -2,16 +2,19 @@ import Glibc
 import HoldfastCProcess
 import HoldfastUtilities
 
-/// The processes of a program that its guard process has found in the latest search of `/proc`. With this list, the guard can kill them at a deadline without searching first.
+/// The processes of a program that its guard process has found in the latest search of `/proc`. With this list, the
+/// guard can kill them at a deadline without searching first.
 ///
-/// A search takes time in proportion to the number of processes, and the guard competes with these processes for the processor.
+/// A search takes time in proportion to the number of processes, and the guard competes with these processes for the
+/// processor.
 struct KnownProcesses {
     /// The pause after a search is this many times as long as the processor time of the search.
     private static let pauseFactor = 300
     /// The guard handles its events at least this often during a search.
     private static let longestStep = Duration.milliseconds(2)
 
-    /// Each known process with a pidfd_open(2) descriptor. Unlike a process id, the descriptor never refers to another process after the original one has ended.
+    /// Each known process with a pidfd_open(2) descriptor. Unlike a process id, the descriptor never refers to another
+    /// process after the original one has ended.
     private var processes: [pid_t: (process: Descendant, descriptor: Int32)] = [:]
     private var search: (tree: ProcessTree, found: [Descendant], processorTime: Duration)?
     /// Most programs start their processes early, so the first searches are more frequent.
@@ -20,7 +23,8 @@ struct KnownProcesses {
     private(set) var nextSearch = Uptime.sinceBoot() + .milliseconds(10)
     private var isSearchRequested = false
 
-    /// Raises this process's limit of open files. Call this only after starting the program, which must not inherit the higher limit.
+    /// Raises this process's limit of open files. Call this only after starting the program, which must not inherit the
+    /// higher limit.
     init() {
         var files = rlimit()
         getrlimit(Int32(RLIMIT_NOFILE.rawValue), &files)
@@ -74,7 +78,8 @@ struct KnownProcesses {
             if Self.exists(known.descriptor) { return self.processes[process.id] = (process, known.descriptor) }
             close(known.descriptor)
         }
-        // Use at most half of the allowed file descriptors, because searches need some too. A process without a descriptor is still killed, with its process group or when a search finds it.
+        // Use at most half of the allowed file descriptors, because searches need some too. A process without a
+        // descriptor is still killed, with its process group or when a search finds it.
         guard self.processes.count < sysconf(Int32(_SC_OPEN_MAX)) / 2 else { return }
         let descriptor = holdfast_open_process(process.id)
         if descriptor >= 0 { self.processes[process.id] = (process, descriptor) }

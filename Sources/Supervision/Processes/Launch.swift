@@ -13,7 +13,8 @@ package struct LaunchError: Error, CustomStringConvertible {
 
 /// Everything that a guard needs to run one program.
 package struct Launch: Codable, Sendable {
-    /// The working directory, user and limits of a program that does not share them with its supervisor. The command of `lease run` has no `Isolation`, because it must behave as if the user had started it directly.
+    /// The working directory, user and limits of a program that does not share them with its supervisor. The command of
+    /// `lease run` has no `Isolation`, because it must behave as if the user had started it directly.
     package struct Isolation: Codable, Sendable {
         let directory: String?
         let user: String?
@@ -80,7 +81,8 @@ package struct Launch: Codable, Sendable {
         if let isolation = self.isolation { user = try Self.enter(isolation) }
         if let notifySocket { setenv("NOTIFY_SOCKET", notifySocket, 1) }
         for (name, value) in self.environment { setenv(name, value, 1) }
-        // Make sure that the program does not inherit its stop signal as ignored. For example, a shell starts background jobs with SIGINT and SIGQUIT ignored.
+        // Make sure that the program does not inherit its stop signal as ignored. For example, a shell starts
+        // background jobs with SIGINT and SIGQUIT ignored.
         signal(self.stopping.signal, SIG_DFL)
         let arguments: [UnsafeMutablePointer<CChar>?] =
             self.arguments.map { strdup($0.map { CChar(truncatingIfNeeded: $0) } + [0]) } + [nil]
@@ -113,7 +115,8 @@ package struct Launch: Codable, Sendable {
             setenv("PWD", FileManager.default.currentDirectoryPath, 1)
         }
         for name in Self.supervisorVariables { unsetenv(name) }
-        // Name the guard as the unit's main process, so that a `lease run` inside the program does not take that role. It would otherwise report the program as ready while it only waits for its lease.
+        // Name the guard as the unit's main process, so that a `lease run` inside the program does not take that role.
+        // It would otherwise report the program as ready while it only waits for its lease.
         setenv("SYSTEMD_EXEC_PID", "\(getpid())", 1)
         if let mask = isolation.fileMask { umask(mask) }
         if let limit = isolation.fileLimit {

@@ -77,7 +77,8 @@ package struct NotifySocket {
     func receive(firstProcess: pid_t?, others: some Sequence<Descendant>) -> String? {
         var (bytes, sender) = ([UInt8](repeating: 0, count: Self.largestMessage), holdfast_attachments())
         let count = holdfast_receive_message(self.descriptor, &bytes, Self.largestMessage, &sender)
-        // Close any descriptors that came with the message. `systemd-notify` sends one, and waits until the receiver has closed it.
+        // Close any descriptors that came with the message. `systemd-notify` sends one, and waits until the receiver
+        // has closed it.
         for descriptor in [sender.descriptors.0, sender.descriptors.1, sender.descriptors.2] where descriptor >= 0 {
             close(descriptor)
         }
@@ -87,7 +88,8 @@ package struct NotifySocket {
     }
 
     private static func isAmong(_ processes: some Sequence<Descendant>, _ sender: holdfast_attachments) -> Bool {
-        // Accept the guard's own process id. As root, `systemd-notify` sends the id of its parent, which can be the guard.
+        // Accept the guard's own process id. As root, `systemd-notify` sends the id of its parent, which can be the
+        // guard.
         if sender.process == getpid() { return true }
         var users: Set<uid_t?> = [getuid()]
         for process in processes {

@@ -26,22 +26,26 @@ package struct Descendant: CustomStringConvertible {
     /// Whether the descendant runs as another user, so that this process may not send signals to it.
     package var isProtected: Bool { !self.isZombie && kill(self.id, 0) < 0 && errno == EPERM }
 
-    /// Kills the descendant, unless it is the guard process of a nested `lease run`. Such a guard only gets SIGCONT, because it revokes its leases and ends by itself when its `lease run` is killed.
+    /// Kills the descendant, unless it is the guard process of a nested `lease run`. Such a guard only gets SIGCONT,
+    /// because it revokes its leases and ends by itself when its `lease run` is killed.
     package func forceEnd() { kill(self.id, self.isGuard ? SIGCONT : SIGKILL) }
 
     package var description: String { "\(self.name) (\(self.id))" }
 }
 
-/// Finds the descendants of this process in `/proc`, one at a time and direct children first. Call `holdfast_adopt_orphans` first, so that daemons remain descendants.
+/// Finds the descendants of this process in `/proc`, one at a time and direct children first. Call
+/// `holdfast_adopt_orphans` first, so that daemons remain descendants.
 ///
-/// Processes can be missing if others begin or end during the search. To kill all of them, repeat the search until it finds none.
+/// Processes can be missing if others begin or end during the search. To kill all of them, repeat the search until it
+/// finds none.
 package struct ProcessTree: Sequence, IteratorProtocol {
     /// The name of the process that guards the command of `lease run`.
     package static let leaseGuard = "lease-guard"
 
     package static var isAvailable: Bool { access("/proc/thread-self/children", R_OK) == 0 }
 
-    /// The position in the `NSpid` line of `/proc/PID/status` of the process id that is valid in this process's PID namespace. That line lists several ids if `/proc` belongs to an outer namespace.
+    /// The position in the `NSpid` line of `/proc/PID/status` of the process id that is valid in this process's PID
+    /// namespace. That line lists several ids if `/proc` belongs to an outer namespace.
     private static let namespaceIndex = Swift.max(ProcessStatus(of: "self")["NSpid"].count - 1, 0)
 
     private let excluded: Set<pid_t>
@@ -81,7 +85,8 @@ package struct ProcessTree: Sequence, IteratorProtocol {
         self.deadline = deadline
     }
 
-    /// Returns the next descendant. The search has already listed its children, so the caller can kill it without losing track of them.
+    /// Returns the next descendant. The search has already listed its children, so the caller can kill it without
+    /// losing track of them.
     package mutating func next() -> Descendant? {
         while self.deadline.map({ Uptime.sinceBoot() < $0 }) ?? true {
             switch self.step() {
@@ -142,7 +147,9 @@ package struct ProcessTree: Sequence, IteratorProtocol {
         if self.inspectsShells {
             let input = try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(folder)/fd/0")
             let ignored = status.signals("SigIgn")
-            // Find out whether the process sleeps, so that a later wake-up can be taken as the sign of a signal. Do not count a wait for a pipe, because a shell that reads the output of its command also wakes up without a signal.
+            // Find out whether the process sleeps, so that a later wake-up can be taken as the sign of a signal. Do not
+            // count a wait for a pipe, because a shell that reads the output of its command also wakes up without a
+            // signal.
             let isWaiting =
                 status["State"].first?.first == "S"
                 && !String(decoding: contents(ofProcFile: "\(folder)/wchan"), as: UTF8.self).contains("pipe")

@@ -1,9 +1,11 @@
 import Glibc
 package import HoldfastUtilities
 
-/// The options for starting, checking and stopping a service, with their validation. `lease run`, program files and `Program` all use this type.
+/// The options for starting, checking and stopping a service, with their validation. `lease run`, program files and
+/// `Program` all use this type.
 ///
-/// Messages name each option by its key in a program file. The parameter `spell` of a method converts this key to the name that the user has written.
+/// Messages name each option by its key in a program file. The parameter `spell` of a method converts this key to the
+/// name that the user has written.
 package struct ServiceOptions: Sendable {
     /// The number of the stop signal. Nil if the user has named an unknown one.
     package var stopSignal: Int32?

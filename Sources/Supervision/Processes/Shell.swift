@@ -7,7 +7,8 @@ struct Shell {
     private let caught: SignalSet
     private let ignored: SignalSet
     private let pending: SignalSet
-    /// How often the shell has gone to sleep (its voluntary context switches). Nil unless it now waits for the end of a command.
+    /// How often the shell has gone to sleep (its voluntary context switches). Nil unless it now waits for the end of a
+    /// command.
     private let waitCount: Int?
 
     /// Returns nil unless `name` is the file name of a known shell.
@@ -28,14 +29,16 @@ struct Shell {
     /// Whether the shell may have a trap for this signal.
     func catches(_ signal: Int32) -> Bool { self.caught.contains(signal) }
 
-    /// Whether the shell would keep waiting for its command after this signal, even if its script has no trap for the signal.
+    /// Whether the shell would keep waiting for its command after this signal, even if its script has no trap for the
+    /// signal.
     func swallows(_ signal: Int32) -> Bool {
         signal == SIGINT || self.ignores(signal) || self.catches(signal) && !self.handles(signal)
     }
 
     func ignores(_ signal: Int32) -> Bool { self.ignored.contains(signal) }
 
-    /// Whether the shell seems to have received this signal since the snapshot `earlier`. Call this only if the shell still has the same children.
+    /// Whether the shell seems to have received this signal since the snapshot `earlier`. Call this only if the shell
+    /// still has the same children.
     ///
     /// A shell that waits for a command does not run until that command ends or a signal arrives.
     func hasReceived(_ signal: Int32, since earlier: Shell) -> Bool {

@@ -14,9 +14,11 @@ struct SignalTargets {
     private var signalled: Set<pid_t> = []
     /// The shells whose child processes get the signal directly, because the shell would not forward it.
     private var passedShells: Set<pid_t> = []
-    /// The shells that may have a trap. Commands that they start after the stop has begun get no signal, because these may be the trap's own clean-up.
+    /// The shells that may have a trap. Commands that they start after the stop has begun get no signal, because these
+    /// may be the trap's own clean-up.
     private var shellsWithTraps: Set<pid_t> = []
-    /// The shells that another process of the program has started, as of the latest search. They are watched because a launcher such as `npm run` forwards the signal to its shell, whose commands then need it too.
+    /// The shells that another process of the program has started, as of the latest search. They are watched because a
+    /// launcher such as `npm run` forwards the signal to its shell, whose commands then need it too.
     private var watchedShells: [pid_t: (shell: Shell, children: Set<pid_t>)] = [:]
     private var consumersSparedUntil = Uptime.zero
     private var hasSparedConsumer = false
@@ -51,7 +53,8 @@ struct SignalTargets {
         var stillWatched: [pid_t: (shell: Shell, children: Set<pid_t>)] = [:]
         for process in processes {
             guard let shell = process.shell else {
-                // If this process was a shell in an earlier search, it has survived the signal and replaced itself with another program. That program needs the signal again.
+                // If this process was a shell in an earlier search, it has survived the signal and replaced itself with
+                // another program. That program needs the signal again.
                 if !process.isZombie, self.passedShells.remove(process.id) != nil { self.signalled.remove(process.id) }
                 continue
             }
@@ -61,7 +64,8 @@ struct SignalTargets {
                 self.signalled.insert(process.id)
                 self.chosen.insert(process.id)
             } else if earlier != nil, shell.ignores(self.signal), self.isOnlyChildOfLauncher(process, in: processes) {
-                // This shell ignores the signal, so `/proc` cannot show whether its launcher has forwarded it. Assume that the launcher has.
+                // This shell ignores the signal, so `/proc` cannot show whether its launcher has forwarded it. Assume
+                // that the launcher has.
                 self.chosen.insert(process.id)
             }
             if self.chosen.contains(process.id) {
@@ -75,14 +79,16 @@ struct SignalTargets {
         return self.dueProcesses(in: processes, now: now)
     }
 
-    /// Chooses the children of a shell to get the signal. Does nothing if the shell's script has a trap that can forward the signal.
+    /// Chooses the children of a shell to get the signal. Does nothing if the shell's script has a trap that can
+    /// forward the signal.
     private mutating func passOver(_ process: Descendant, in processes: [Descendant]) {
         guard let shell = process.shell, !self.shellsWithTraps.contains(process.id) else { return }
         // Also check SIGTERM, because bash catches it if the script has an `EXIT` trap.
         if shell.catches(self.signal) || shell.catches(SIGTERM) { self.shellsWithTraps.insert(process.id) }
         guard !shell.handles(self.signal) else { return }
         self.passedShells.insert(process.id)
-        // Skip background jobs if the shell catches the signal. The shell then either runs its trap, or ends and leaves the job as an orphan, which gets the signal later.
+        // Skip background jobs if the shell catches the signal. The shell then either runs its trap, or ends and leaves
+        // the job as an orphan, which gets the signal later.
         for child in processes where child.parent == process.id {
             if !(child.isBackgroundJob && shell.catches(self.signal)) { self.chosen.insert(child.id) }
         }

@@ -44,11 +44,13 @@ package struct StopRules {
 
     /// A search for shells ends after this many processes, so that it does not delay the stop of a large program.
     static let longestSearch = 64
-    /// After the program's first process has ended, its other processes, such as `tee`, get this much time to end before they receive the stop signal.
+    /// After the program's first process has ended, its other processes, such as `tee`, get this much time to end
+    /// before they receive the stop signal.
     private static let signalDelay = Duration.milliseconds(100)
     /// If the first process of a worker ends by itself, the others are killed after this time.
     private static let killDelay = Duration.seconds(2)
-    /// How long the guard process of a nested `lease run` may keep running to revoke its leases, after that `lease run` was killed.
+    /// How long the guard process of a nested `lease run` may keep running to revoke its leases, after that `lease run`
+    /// was killed.
     private static let revokeTime = Duration.seconds(1)
 
     let options: Options
@@ -66,7 +68,8 @@ package struct StopRules {
     private(set) var leftBehind: String?
     private var hasEndedByItself = false
     package private(set) var isStopping = false
-    /// Whether a deadline for stopping the program, which comes from its lease, has passed while the program was running.
+    /// Whether a deadline for stopping the program, which comes from its lease, has passed while the program was
+    /// running.
     package private(set) var isLate = false
 
     package init(_ options: Options, firstProcess: pid_t, deadlines: ProgramDeadlines?) {
@@ -116,7 +119,8 @@ package struct StopRules {
         return process.isGuard || hasTime && process.name == ProcessTree.leaseGuard
     }
 
-    /// Returns the stop signals that are due, each with its target. `processes` must begin with the direct children. This method reads only as many of its elements as necessary.
+    /// Returns the stop signals that are due, each with its target. `processes` must begin with the direct children.
+    /// This method reads only as many of its elements as necessary.
     package mutating func stopSignals(for processes: some Sequence<Descendant>, now: Uptime) -> [(
         process: pid_t, signal: Int32
     )] {
@@ -128,7 +132,8 @@ package struct StopRules {
             due = self.targets.begin(with: all.map(\.id), in: [], now: now)
         } else if let end = self.firstEndedAt {
             guard now >= end + Self.signalDelay else { return [] }
-            // Signal only processes whose parent has ended. A server that still runs usually stops its own child processes in a certain order.
+            // Signal only processes whose parent has ended. A server that still runs usually stops its own child
+            // processes in a certain order.
             let found = Self.nearest(processes)
             self.noteLeftovers(in: found)
             due = self.targets.next(adding: found.filter(\.isChild).map(\.id), in: found, now: now)

@@ -1,4 +1,5 @@
-/// A method of the API with the types of its parameters and its response. The server, the client library and the `holdfast` command share these types.
+/// A method of the API with the types of its parameters and its response. The server, the client library and the
+/// `holdfast` command share these types.
 ///
 /// Lease calls do not use this type, because `Codable` is too slow for them. `docs/leases/api.md` describes all
 /// methods.

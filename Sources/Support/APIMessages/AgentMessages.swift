@@ -1,12 +1,15 @@
-/// The methods that an agent serves on its control socket in addition to those of `EngineMethod`. The cluster's API does not offer them.
+/// The methods that an agent serves on its control socket in addition to those of `EngineMethod`. The cluster's API
+/// does not offer them.
 package enum AgentMethod: String, Sendable {
     /// Returns an `AgentStatus`.
     case health = "Health"
     /// Reloads the agent's configuration, and returns an `EngineText` that describes what has changed.
     case reload = "Reload"
-    /// Returns the recent log lines as `RecentLines`. The optional parameter `name` selects one worker. The optional parameter `after` takes the `cursor` of an earlier response, and selects only newer lines.
+    /// Returns the recent log lines as `RecentLines`. The optional parameter `name` selects one worker. The optional
+    /// parameter `after` takes the `cursor` of an earlier response, and selects only newer lines.
     case logs = "Logs"
-    /// Stops the agent and all programs that it runs. Returns when the programs have stopped, unless the parameter `wait` is `no`.
+    /// Stops the agent and all programs that it runs. Returns when the programs have stopped, unless the parameter
+    /// `wait` is `no`.
     case stop = "Stop"
 }
 
@@ -38,10 +41,12 @@ package struct RecentLines: Codable, Sendable {
 
     /// The recent lines. Nil if the agent logs to the systemd journal, in which case the caller must read them there.
     package var lines: [Line]?
-    /// The lines that programs have begun but not yet ended with a line feed. The systemd journal does not have them yet.
+    /// The lines that programs have begun but not yet ended with a line feed. The systemd journal does not have them
+    /// yet.
     package var unfinished: [Line]?
     package var cursor = 0
-    /// The name of the agent's systemd unit, for finding its lines in the journal. Set only if the agent logs to the journal.
+    /// The name of the agent's systemd unit, for finding its lines in the journal. Set only if the agent logs to the
+    /// journal.
     package var unit: String?
 
     package init() {}

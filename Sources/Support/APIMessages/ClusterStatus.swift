@@ -15,7 +15,8 @@ package struct ClusterStatus: Codable, Sendable, Hashable {
     package var appliedIndex: UInt64
     package var leader: MemberAddress?
     package var problem: String?
-    /// Whether the controller can grant claims; see `ControllerHealth`. Nil if the controller runs release 0.8, which does not send this field.
+    /// Whether the controller can grant claims; see `ControllerHealth`. Nil if the controller runs release 0.8, which
+    /// does not send this field.
     package var canServe: Bool?
     /// Whether the controller has caught up with the leader's log, and its workers are running.
     package var isCaughtUp: Bool
@@ -138,7 +139,8 @@ package struct LinkStatus: Codable, Sendable, Hashable {
     }
 }
 
-/// The status of one member of the cluster, as last reported to the controller that answers. The fields mean the same as in `ClusterStatus`.
+/// The status of one member of the cluster, as last reported to the controller that answers. The fields mean the same
+/// as in `ClusterStatus`.
 package struct MemberReport: Codable, Sendable, Hashable {
     package var id: UInt64
     package var address: String

@@ -1,4 +1,5 @@
-/// The API methods that inspect and control an engine. Controllers serve them under the name `Engine`, and every agent serves them on its control socket.
+/// The API methods that inspect and control an engine. Controllers serve them under the name `Engine`, and every agent
+/// serves them on its control socket.
 package enum EngineMethod: String, CaseIterable, Sendable {
     case report = "Report"
     case plugins = "Plugins"
@@ -76,7 +77,8 @@ package struct EngineText: Codable, Sendable, Hashable {
     }
 }
 
-/// The parts of an `EngineReport` that the `holdfast` command shows. The command does not use `EngineReport` itself, because linking the engine would make it start more slowly.
+/// The parts of an `EngineReport` that the `holdfast` command shows. The command does not use `EngineReport` itself,
+/// because linking the engine would make it start more slowly.
 package struct WorkerList: Decodable, Sendable {
     package struct Worker: Decodable, Sendable {
         package let name: String
@@ -90,7 +92,8 @@ package struct WorkerList: Decodable, Sendable {
         package let abandoned: Int
         package let details: [String: String]?
         package let detailsMissing: String?
-        /// The worker's state in the words that the command `status` shows. An agent of release 0.8 sends neither `label` nor `unchangedForMilliseconds`.
+        /// The worker's state in the words that the command `status` shows. An agent of release 0.8 sends neither
+        /// `label` nor `unchangedForMilliseconds`.
         package let label: String?
         package let unchangedForMilliseconds: Int?
 

@@ -23,7 +23,8 @@ package struct DurationArgument: ExpressibleByArgument, Sendable, Hashable {
         self.milliseconds = total
     }
 
-    /// Parses the value of a command-line option. If the value is invalid, throws a `ValidationError` that explains the format.
+    /// Parses the value of a command-line option. If the value is invalid, throws a `ValidationError` that explains the
+    /// format.
     package static func parse(_ argument: String) throws -> Self {
         guard let duration = Self(argument: argument) else {
             throw ValidationError("a duration needs a unit, as in 500ms, 30s, 10m or 1h, and can be at most a year")

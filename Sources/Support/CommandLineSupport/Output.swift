@@ -34,7 +34,8 @@ package struct OutputOptions: ParsableArguments, Sendable {
     }
 }
 
-/// Formats a duration in seconds with one decimal, for example `4.2s`. The value is rounded down, so that the text never overstates how much time is left.
+/// Formats a duration in seconds with one decimal, for example `4.2s`. The value is rounded down, so that the text
+/// never overstates how much time is left.
 package func seconds(_ duration: Duration) -> String {
     let (seconds, attoseconds) = duration.components
     return "\(seconds).\(attoseconds / 100_000_000_000_000_000)s"

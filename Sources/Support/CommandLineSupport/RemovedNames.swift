@@ -1,4 +1,5 @@
-/// The names that earlier releases accepted and this release rejects, such as options, commands and configuration keys. Each name has advice on what to use instead.
+/// The names that earlier releases accepted and this release rejects, such as options, commands and configuration keys.
+/// Each name has advice on what to use instead.
 package enum RemovedNames {
     private static let successors = [
         "--deadline-file": "use --address and --device for a floating address",

@@ -2,7 +2,8 @@ package import ArgumentParser
 import Glibc
 
 extension ParsableCommand {
-    /// If the command line contains an unknown subcommand, prints an error that lists the known ones, and exits. ArgumentParser would only report "unexpected arguments".
+    /// If the command line contains an unknown subcommand, prints an error that lists the known ones, and exits.
+    /// ArgumentParser would only report "unexpected arguments".
     package static func exitIfSubcommandIsUnknown() {
         var subcommands = Self.configuration.subcommands
         for (index, word) in CommandLine.arguments.enumerated().dropFirst() {
@@ -23,7 +24,8 @@ extension ParsableCommand {
         }
     }
 
-    /// If the command line contains an option that was removed, prints what to use instead, and exits. ArgumentParser would only report an unknown option.
+    /// If the command line contains an option that was removed, prints what to use instead, and exits. ArgumentParser
+    /// would only report an unknown option.
     package static func exitIfOptionWasRemoved() {
         for word in CommandLine.arguments.prefix(while: { $0 != "--" }) where word.hasPrefix("--") {
             guard let problem = RemovedNames.problem(with: word.prefix { $0 != "=" }) else { continue }

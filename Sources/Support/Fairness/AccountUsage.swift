@@ -1,7 +1,9 @@
-/// Returns whether an account may use more of a shared capacity, such as a queue. The account already uses `own` units, and `free` units are unused.
+/// Returns whether an account may use more of a shared capacity, such as a queue. The account already uses `own` units,
+/// and `free` units are unused.
 ///
-/// An account may use up to `factor` times as much as is still free. With the default of 3, a single account can fill three quarters of the capacity. Several busy accounts get equal parts, and always leave some capacity for others. This is the "dynamic threshold" of
-/// Choudhury and Hahne (1998).
+/// An account may use up to `factor` times as much as is still free. With the default of 3, a single account can fill
+/// three quarters of the capacity. Several busy accounts get equal parts, and always leave some capacity for others.
+/// This is the "dynamic threshold" of Choudhury and Hahne (1998).
 package func isWithinFairShare(_ own: Int, free: Int, factor: Int = 3) -> Bool { own < factor * free }
 
 /// Counts how much of a shared capacity, such as a queue, each account uses.
@@ -13,7 +15,8 @@ package struct AccountUsage: Sendable {
 
     package subscript(account: UInt64) -> Int { self.amounts[account] ?? 0 }
 
-    /// Returns whether the account is still below its fair share of `capacity`, and so may use more; see `isWithinFairShare`.
+    /// Returns whether the account is still below its fair share of `capacity`, and so may use more; see
+    /// `isWithinFairShare`.
     package func hasSpace(for account: UInt64, capacity: Int) -> Bool {
         isWithinFairShare(self[account], free: capacity - self.total)
     }

@@ -1,9 +1,11 @@
 import DequeModule
 import HeapModule
 
-/// A queue of integers, such as ids of requests, that serves the accounts in rotation. So an account with many queued elements hardly delays the others.
+/// A queue of integers, such as ids of requests, that serves the accounts in rotation. So an account with many queued
+/// elements hardly delays the others.
 ///
-/// An account that had nothing queued is served before the busy accounts. This is the deficit round robin of RFC 8290, section 4.2.
+/// An account that had nothing queued is served before the busy accounts. This is the deficit round robin of RFC 8290,
+/// section 4.2.
 package struct FairQueue: Sendable {
     private struct Element: Comparable {
         var order: Double
@@ -15,21 +17,25 @@ package struct FairQueue: Sendable {
 
     private struct Flow {
         var elements = Heap<Element>()
-        /// How much more cost the account may cause before the next account is served. While this is not positive, the account is skipped, and gains `costPerTurn` each time.
+        /// How much more cost the account may cause before the next account is served. While this is not positive, the
+        /// account is skipped, and gains `costPerTurn` each time.
         var deficit: Int
     }
 
     private let costPerTurn: Int
     private var flows: [UInt64: Flow] = [:]
     private var newTurns = Deque<UInt64>()
-    /// The accounts that have already been served once, in the order of their next turn. An account without elements stays here until that turn. Otherwise it could rejoin `newTurns` at once, and get ahead of the others again and again.
+    /// The accounts that have already been served once, in the order of their next turn. An account without elements
+    /// stays here until that turn. Otherwise it could rejoin `newTurns` at once, and get ahead of the others again and
+    /// again.
     private var oldTurns = Deque<UInt64>()
     private var arrivals = 0
     package private(set) var count = 0
     /// The number of accounts that have elements in the queue.
     private var accountCount = 0
 
-    /// Creates an empty queue. `costPerTurn` is how much cost one account may cause before the next account is served, in the unit that the caller uses for `charge`.
+    /// Creates an empty queue. `costPerTurn` is how much cost one account may cause before the next account is served,
+    /// in the unit that the caller uses for `charge`.
     package init(costPerTurn: Int) { self.costPerTurn = costPerTurn }
 
     package func count(of account: UInt64) -> Int { self.flows[account]?.elements.count ?? 0 }
@@ -53,7 +59,8 @@ package struct FairQueue: Sendable {
         self.flows.values[index].elements.insert(Element(order: order, arrival: self.arrivals, number: number))
     }
 
-    /// Removes and returns the next number. If `accepts` returns false for that number, leaves it in the queue and returns nil. After a removal, the caller must report the element's cost with `charge`.
+    /// Removes and returns the next number. If `accepts` returns false for that number, leaves it in the queue and
+    /// returns nil. After a removal, the caller must report the element's cost with `charge`.
     package mutating func popFirst(if accepts: (Int) -> Bool = { _ in true }) -> Int? {
         while self.count > 0, let account = self.newTurns.first ?? self.oldTurns.first,
             let index = self.flows.index(forKey: account)
@@ -75,7 +82,8 @@ package struct FairQueue: Sendable {
         return nil
     }
 
-    /// Records the cost of an element that `popFirst` has returned. When an account's costs reach `costPerTurn`, the next account is served.
+    /// Records the cost of an element that `popFirst` has returned. When an account's costs reach `costPerTurn`, the
+    /// next account is served.
     package mutating func charge(_ cost: Int, to account: UInt64) { self.flows[account]?.deficit -= max(cost, 1) }
 
     /// Removes all numbers for which `shouldRemove` returns true. This visits the whole queue, in no particular order.

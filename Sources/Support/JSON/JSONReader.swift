@@ -369,7 +369,8 @@ extension Span<UInt8> {
     @inlinable @inline(__always)
     package func equals(_ text: StaticString) -> Bool {
         guard self.count == text.utf8CodeUnitCount else { return false }
-        // Compare all bytes instead of returning at the first difference. The compiler can then compare a short constant text in a few instructions.
+        // Compare all bytes instead of returning at the first difference. The compiler can then compare a short
+        // constant text in a few instructions.
         var difference: UInt8 = 0
         for index in self.indices { difference |= self[index] ^ text.utf8Start[index] }
         return difference == 0
@@ -389,10 +390,12 @@ extension Span<UInt8> {
         let ones: UInt64 = 0x0101_0101_0101_0101
         var index = start
         while self.count - index >= 8 {
-            // This load is safe, because it checks the bounds. Its name says `unsafe` only because some types have invalid bit patterns, which `UInt64` does not.
+            // This load is safe, because it checks the bounds. Its name says `unsafe` only because some types have
+            // invalid bit patterns, which `UInt64` does not.
             let word = UInt64(littleEndian: self.bytes.unsafeLoadUnaligned(fromByteOffset: index, as: UInt64.self))
             let (quotes, backslashes) = (word ^ ones &* 0x22, word ^ ones &* 0x5c)
-            // Set the highest bit of the first byte that is a quotation mark, a backslash or not printable ASCII. That bit stays clear in all earlier bytes.
+            // Set the highest bit of the first byte that is a quotation mark, a backslash or not printable ASCII. That
+            // bit stays clear in all earlier bytes.
             let found = (word &- ones &* 0x20) | (quotes &- ones) | (backslashes &- ones) | (word &+ ones) | word
             if found & (ones << 7) != 0 { return index + (found & (ones << 7)).trailingZeroBitCount / 8 }
             index += 8

@@ -7,7 +7,8 @@ package import NIOCore
 @usableFromInline package struct JSONWriter: ~Copyable {
     /// The buffer on which `writeJSON(with:)` was called. Like `pending`, it is valid only during that call.
     fileprivate let buffer: UnsafeMutablePointer<ByteBuffer>
-    /// Temporary storage for small pieces of text. Its first `pendingCount` bytes have not been appended to `buffer` yet.
+    /// Temporary storage for small pieces of text. Its first `pendingCount` bytes have not been appended to `buffer`
+    /// yet.
     @usableFromInline let pending: UnsafeMutableRawBufferPointer
     @usableFromInline var pendingCount = 0
 

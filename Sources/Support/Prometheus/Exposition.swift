@@ -17,7 +17,8 @@ package struct Exposition: Sendable {
         self.bytes.reserveCapacity(64 * 1024)
     }
 
-    /// Returns `families` as the text that Prometheus reads. Families with the same name are combined. A family is omitted if an earlier one has the same name but another kind.
+    /// Returns `families` as the text that Prometheus reads. Families with the same name are combined. A family is
+    /// omitted if an earlier one has the same name but another kind.
     ///
     /// The text has at most `seriesLimit` lines with values. Metrics that do not fit are omitted. The metric
     /// `omittedSeriesName` at the end of the text says how many lines they would have needed.
@@ -61,7 +62,8 @@ package struct Exposition: Sendable {
     // MARK: Families
 
     private mutating func append(_ family: MetricFamily) {
-        // The Prometheus format is older than OpenMetrics. It includes endings such as `_total` in the family's name, and has neither units nor the kind `info`.
+        // The Prometheus format is older than OpenMetrics. It includes endings such as `_total` in the family's name,
+        // and has neither units nor the kind `info`.
         let isOpenMetrics = self.format == .openMetrics
         let name = isOpenMetrics ? family.name : family.name + family.kind.ending
         let kind = family.kind == .info && !isOpenMetrics ? .gauge : family.kind
@@ -136,7 +138,8 @@ package struct Exposition: Sendable {
 }
 
 extension MetricSample {
-    /// The number of lines that this sample needs in the exported text. A histogram needs one for each bucket, and two for its sum and count.
+    /// The number of lines that this sample needs in the exported text. A histogram needs one for each bucket, and two
+    /// for its sum and count.
     fileprivate var size: Int {
         guard case .distribution(let distribution) = self.value else { return 1 }
         return distribution.counts.count + 2

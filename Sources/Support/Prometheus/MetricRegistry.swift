@@ -24,8 +24,8 @@ package final class MetricRegistry: Sendable {
     ///   - prefix: Added to the names of metrics that are reported through swift-metrics, unless they already begin
     ///     with it.
     ///   - helps: Descriptions of the metrics, by their names in swift-metrics.
-    ///   - seriesLimit: The maximum number of lines with values in the result of `text`. It is also the maximum number of series that
-    ///     are stored for swift-metrics.
+    ///   - seriesLimit: The maximum number of lines with values in the result of `text`. It is also the maximum number
+    ///     of series that are stored for swift-metrics.
     package init(prefix: String, helps: [String: String] = [:], seriesLimit: Int = 5_000) {
         self.reported = ReportedMetrics(prefix: prefix, helps: helps, seriesLimit: seriesLimit)
         self.seriesLimit = seriesLimit
@@ -34,7 +34,8 @@ package final class MetricRegistry: Sendable {
     /// The factory for swift-metrics. Metrics that are created with it appear in this registry.
     package var factory: any MetricsFactory { self.reported }
 
-    /// Adds a collector, which `text` calls each time it exports the metrics. Returns an id that you can pass to `remove`.
+    /// Adds a collector, which `text` calls each time it exports the metrics. Returns an id that you can pass to
+    /// `remove`.
     package func add(_ collector: @escaping Collector) -> UInt64 {
         self.state.withLock { state in
             state.lastID += 1
@@ -99,7 +100,8 @@ private final class ReportedMetrics: MetricsFactory {
             metrics.map { MetricSample(labels: $0.key.labels, $0.value.value) }
                 .sorted { $0.labels.lexicographicallyPrecedes($1.labels) }
         }
-        // Put the number of dropped series first. If the exported text has too many lines, those at its end are omitted, and this metric should not be among them.
+        // Put the number of dropped series first. If the exported text has too many lines, those at its end are
+        // omitted, and this metric should not be among them.
         return [droppedSeries]
             + families.values.sorted { $0.name < $1.name }.map { family in
                 var family = family

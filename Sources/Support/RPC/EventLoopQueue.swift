@@ -10,7 +10,8 @@ package final class EventLoopQueue<Value: Sendable>: Sendable {
     private struct State: Sendable {
         var values: [Value] = []
         var isScheduled = false
-        /// Whether the delivery has been postponed: a sender on another event loop will schedule it after running its own queued tasks.
+        /// Whether the delivery has been postponed: a sender on another event loop will schedule it after running its
+        /// own queued tasks.
         var isDeferred = false
         /// Receives the values on the event loop. `nil` after the queue was closed.
         var deliver: (@Sendable ([Value]) -> Void)?
@@ -28,7 +29,9 @@ package final class EventLoopQueue<Value: Sendable>: Sendable {
 
     /// Adds a value. If the queue is closed, drops the value and returns false.
     ///
-    /// - Parameter expectingMore: pass true if more values will probably follow soon. If the caller runs on another event loop, the delivery then waits until that loop has run its queued tasks. For example, Raft adds the responses for a whole log entry in one task, and delivering each one at once would cause many small writes.
+    /// - Parameter expectingMore: pass true if more values will probably follow soon. If the caller runs on another
+    ///   event loop, the delivery then waits until that loop has run its queued tasks. For example, Raft adds the
+    ///   responses for a whole log entry in one task, and delivering each one at once would cause many small writes.
     @discardableResult
     package func append(_ value: Value, expectingMore: Bool = false) -> Bool {
         let sender = expectingMore && !self.eventLoop.inEventLoop ? MultiThreadedEventLoopGroup.currentEventLoop : nil

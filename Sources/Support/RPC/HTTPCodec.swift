@@ -46,9 +46,11 @@ package struct HTTPCodec {
     }
 }
 
-/// Passes received bytes to the HTTP decoder in pieces of 1 KiB. While `isDropping` is true, discards the bytes instead.
+/// Passes received bytes to the HTTP decoder in pieces of 1 KiB. While `isDropping` is true, discards the bytes
+/// instead.
 ///
-/// The decoder always parses everything that it receives. One TLS record can contain 600 requests, and parsing them all would block the event loop for milliseconds. Small pieces let the server stop earlier.
+/// The decoder always parses everything that it receives. One TLS record can contain 600 requests, and parsing them all
+/// would block the event loop for milliseconds. Small pieces let the server stop earlier.
 package final class InputSplitter: ChannelInboundHandler, RemovableChannelHandler {
     package typealias InboundIn = ByteBuffer
 

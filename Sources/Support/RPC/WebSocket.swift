@@ -16,7 +16,9 @@ package struct WebSocketViolation: Error, Sendable {
 /// Receives and sends the text messages of one connection, with NIOWebSocket's frames. Use it only on the channel's
 /// event loop.
 ///
-/// The last handler of the pipeline owns this object, and calls `next` after each `channelReadComplete`. Frames are decoded only when `next` is called. So a server can pause between two requests, and can raise `messageBytes` when the client has logged in.
+/// The last handler of the pipeline owns this object, and calls `next` after each `channelReadComplete`. Frames are
+/// decoded only when `next` is called. So a server can pause between two requests, and can raise `messageBytes` when
+/// the client has logged in.
 package final class WebSocket: ChannelInboundHandler {
     package typealias InboundIn = WebSocketFrame
 
@@ -150,7 +152,8 @@ package final class WebSocket: ChannelInboundHandler {
     /// Sends a text message, at the latest with the next `flush`.
     package func write(_ message: ByteBuffer) {
         self.write(.text, message)
-        // Flush as soon as the buffer is full. The channel then becomes unwritable if the other end reads slowly, which tells the caller to stop writing.
+        // Flush as soon as the buffer is full. The channel then becomes unwritable if the other end reads slowly, which
+        // tells the caller to stop writing.
         if self.buffers.unsent.readableBytes >= ConnectionBuffers.writeBytes { self.flush() }
     }
 
@@ -183,12 +186,14 @@ package final class WebSocket: ChannelInboundHandler {
     }
 }
 
-/// Buffers received bytes until they are decoded. Also combines small writes, because each would otherwise need its own TLS record.
+/// Buffers received bytes until they are decoded. Also combines small writes, because each would otherwise need its own
+/// TLS record.
 private final class ConnectionBuffers: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer
 
-    /// The largest number of bytes in one write. SwiftNIO SSL keeps a buffer as large as its largest write. With this limit, the buffer stays within 16 KiB, including the overhead of the encryption.
+    /// The largest number of bytes in one write. SwiftNIO SSL keeps a buffer as large as its largest write. With this
+    /// limit, the buffer stays within 16 KiB, including the overhead of the encryption.
     static let writeBytes = 16_000
 
     private(set) var context: ChannelHandlerContext?

@@ -7,7 +7,9 @@ import NIOCore
 /// If there are too many, old ones are closed to accept new ones. So clients that only keep connections open cannot
 /// lock out other clients, not even those with the same address.
 ///
-/// Each IP address has a rate limit (`ClientBudget`), which limits how many TLS handshakes it can begin. Connections that have begun their handshake are closed last, because their clients would reconnect and the server would have to repeat the handshake.
+/// Each IP address has a rate limit (`ClientBudget`), which limits how many TLS handshakes it can begin. Connections
+/// that have begun their handshake are closed last, because their clients would reconnect and the server would have to
+/// repeat the handshake.
 final class AnonymousClients: Sendable {
     private struct Connection {
         var id: UInt64
@@ -21,17 +23,22 @@ final class AnonymousClients: Sendable {
         var connections: [Connection] = []
         let budget: ClientBudget
 
-        /// The connections whose TLS handshake has not begun, because the client has sent nothing or is delayed by the rate limit of its address.
+        /// The connections whose TLS handshake has not begun, because the client has sent nothing or is delayed by the
+        /// rate limit of its address.
         var unstarted: [Connection] { self.connections.filter { !$0.hasBegunHandshake } }
 
-        /// Removes and returns the connection to close when there are too many. This is normally the oldest one that has not begun its TLS handshake. But if at most a quarter of the connections are in that state, it is the oldest of all. Otherwise stalled handshakes could fill all slots, and each new connection would be closed before it could begin its handshake.
+        /// Removes and returns the connection to close when there are too many. This is normally the oldest one that
+        /// has not begun its TLS handshake. But if at most a quarter of the connections are in that state, it is the
+        /// oldest of all. Otherwise stalled handshakes could fill all slots, and each new connection would be closed
+        /// before it could begin its handshake.
         mutating func removeLeastValuable() -> Connection {
             let hasEnough = self.connections.count { !$0.hasBegunHandshake } * 4 > self.connections.count
             return self.connections.remove(at: self.connections.firstIndex { hasEnough && !$0.hasBegunHandshake } ?? 0)
         }
     }
 
-    /// `closeExcess` does not close connections that are younger than this, even if their IP address has too many. Many legitimate clients on one host can start at once.
+    /// `closeExcess` does not close connections that are younger than this, even if their IP address has too many. Many
+    /// legitimate clients on one host can start at once.
     private static let gracePeriod = TimeAmount.seconds(2)
 
     private let limits: HTTPServerLimits
@@ -43,7 +50,8 @@ final class AnonymousClients: Sendable {
         self.sharedBudget = ClientBudget(bytesPerSecond: 4 * limits.anonymousBytesPerSecond)
     }
 
-    /// Adds a connection, and returns the rate limits that apply to it: that of its IP address, and the one that all addresses share. If there are too many connections, closes one from the address that has the most.
+    /// Adds a connection, and returns the rate limits that apply to it: that of its IP address, and the one that all
+    /// addresses share. If there are too many connections, closes one from the address that has the most.
     ///
     /// - Parameter loggedIn: the number of connections whose clients have logged in.
     func add(_ id: UInt64, from address: String, loggedIn: Int, close: @escaping @Sendable () -> Void) -> [ClientBudget]
@@ -90,7 +98,8 @@ final class AnonymousClients: Sendable {
         }
     }
 
-    /// Enforces `anonymousConnectionsPerAddress`. If an IP address has more connections that have not begun their TLS handshake, closes the oldest of them. Returns the affected addresses. Call this regularly.
+    /// Enforces `anonymousConnectionsPerAddress`. If an IP address has more connections that have not begun their TLS
+    /// handshake, closes the oldest of them. Returns the affected addresses. Call this regularly.
     func closeExcess(now: NIODeadline) -> [String] {
         let excess = self.state.withLock { state in
             state.addresses = state.addresses.filter { !$0.value.connections.isEmpty || !$0.value.budget.isUnused }
@@ -104,7 +113,8 @@ final class AnonymousClients: Sendable {
         return excess.filter { !$0.value.isEmpty }.map(\.key)
     }
 
-    /// Returns the key under which the limits of an IP address are counted. All IPv6 addresses in a /64 network share one key, because one host can use all of them.
+    /// Returns the key under which the limits of an IP address are counted. All IPv6 addresses in a /64 network share
+    /// one key, because one host can use all of them.
     static func network(of address: String) -> String {
         var bytes = [UInt8](repeating: 0, count: 16)
         guard !address.contains("."), inet_pton(AF_INET6, String(address.prefix { $0 != "%" }), &bytes) == 1 else {

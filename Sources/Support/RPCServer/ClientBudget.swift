@@ -7,7 +7,8 @@ import Synchronization
 /// Work is measured in bytes. Requests and new connections count as a fixed number of bytes, in addition to their size.
 package final class ClientBudget: Sendable {
     static let requestBytes = 1 << 10
-    /// The number of bytes that a TLS handshake counts as. This also pays for the same number of bytes of the connection's first requests.
+    /// The number of bytes that a TLS handshake counts as. This also pays for the same number of bytes of the
+    /// connection's first requests.
     static let connectionBytes = 8 << 10
     /// Each read from a socket counts as at least this many bytes.
     static let readBytes = 256
@@ -42,13 +43,15 @@ package final class ClientBudget: Sendable {
 
     package func refund(_ bytes: Int) { self.bucket.withLock { $0.refund(bytes) } }
 
-    /// Gives back the cost of the TLS handshake when a client has logged in. So only clients that fail to log in use up the budget.
+    /// Gives back the cost of the TLS handshake when a client has logged in. So only clients that fail to log in use up
+    /// the budget.
     func refundLogin() {
         self.refund(Self.connectionBytes)
         self.logins.add(1, ordering: .relaxed)
     }
 
-    /// The bytes that `refundLogin` has given back so far, converted to time at this budget's rate. A waiting client can subtract any increase of this value from the delay that `charge` has returned.
+    /// The bytes that `refundLogin` has given back so far, converted to time at this budget's rate. A waiting client
+    /// can subtract any increase of this value from the delay that `charge` has returned.
     var refundedTime: Duration {
         .seconds(Self.connectionBytes) / self.bytesPerSecond * self.logins.load(ordering: .relaxed)
     }
@@ -65,11 +68,13 @@ package final class ClientBudget: Sendable {
 
 /// Limits the total rate of several budgets, and divides it equally among those that are in use. Thread-safe.
 ///
-/// A budget counts as in use until it has recovered from all its charges. So a client that needs less than an equal part never waits, and the
-/// others get the rest. This approximates "generalized processor sharing" (Parekh and Gallager, 1993).
+/// A budget counts as in use until it has recovered from all its charges. So a client that needs less than an equal
+/// part never waits, and the others get the rest. This approximates "generalized processor sharing" (Parekh and
+/// Gallager, 1993).
 package final class BudgetGroup: Sendable {
     private struct Member: Comparable {
-        /// When to check whether the budget is still in use. It cannot have recovered from its charges before this time.
+        /// When to check whether the budget is still in use. It cannot have recovered from its charges before this
+        /// time.
         let checkAt: Uptime
         let budget: ClientBudget
 
@@ -82,7 +87,8 @@ package final class BudgetGroup: Sendable {
     /// Creates a group. All its budgets together get the rate that one of them would get alone.
     package init() {}
 
-    /// Multiplies `bytes` by the number of budgets in use, passes this cost to `reserve`, and returns the resulting delay. So each of n busy budgets gets 1/n of the rate.
+    /// Multiplies `bytes` by the number of budgets in use, passes this cost to `reserve`, and returns the resulting
+    /// delay. So each of n busy budgets gets 1/n of the rate.
     fileprivate func share(_ bytes: Int, of budget: ClientBudget, now: Uptime, _ reserve: (Int) -> Duration) -> Duration
     {
         self.inUse.withLock { inUse in

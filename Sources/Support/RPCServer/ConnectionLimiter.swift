@@ -1,12 +1,15 @@
 import DequeModule
 import NIOCore
 
-/// Pauses a connection whose client has not logged in, while the client's IP address exceeds its rate limit (`ClientBudget`). This handler comes before the TLS handler, so that it also delays the TLS handshake. Use it only on the channel's event loop.
+/// Pauses a connection whose client has not logged in, while the client's IP address exceeds its rate limit
+/// (`ClientBudget`). This handler comes before the TLS handler, so that it also delays the TLS handshake. Use it only
+/// on the channel's event loop.
 final class ConnectionLimiter: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = Never
 
-    /// The event that the following handlers in the pipeline receive when the rate limit no longer pauses the connection.
+    /// The event that the following handlers in the pipeline receive when the rate limit no longer pauses the
+    /// connection.
     struct Resumed {}
 
     /// When an account exceeds its memory limit, only connections that use more than this many bytes are closed.
@@ -25,10 +28,13 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     private(set) var hasUnreadBytes = false
     private let server: ServerContext
     private var context: ChannelHandlerContext?
-    /// The rate limits that apply until the client logs in: first that of its IP address, then the one that all addresses share. Work is charged to the second only after waiting for the first, so a client that exceeds its own limit cannot use up the shared one.
+    /// The rate limits that apply until the client logs in: first that of its IP address, then the one that all
+    /// addresses share. Work is charged to the second only after waiting for the first, so a client that exceeds its
+    /// own limit cannot use up the shared one.
     private var budgets: [ClientBudget] = []
     private var pause: (timer: Scheduled<Void>, budget: ClientBudget, bytes: Int)?
-    /// The work that has not been charged to `budgets` yet, in bytes. It is negative at first, because the charge for the TLS handshake also pays for the first requests.
+    /// The work that has not been charged to `budgets` yet, in bytes. It is negative at first, because the charge for
+    /// the TLS handshake also pays for the first requests.
     private var unpaidBytes = 0
     private var hasReceived = false
     private var delayed = Deque<ByteBuffer>()
@@ -70,7 +76,8 @@ final class ConnectionLimiter: ChannelDuplexHandler {
         if self.isLoggedIn {
             self.server.loggedOut()
         } else {
-            // The connection closed during a pause, so refund the work that was charged but never done. Otherwise many short connections could use up the budget of their IP address for a long time.
+            // The connection closed during a pause, so refund the work that was charged but never done. Otherwise many
+            // short connections could use up the budget of their IP address for a long time.
             if let pause { pause.budget.refund(pause.bytes) }
             self.server.anonymous.remove(self.id, from: self.address)
         }
@@ -117,7 +124,8 @@ final class ConnectionLimiter: ChannelDuplexHandler {
 
     // MARK: Limits
 
-    /// Charges `bytes` of work to the client's rate limits, which may pause the connection. The caller must not start further work while `isPaused` is true.
+    /// Charges `bytes` of work to the client's rate limits, which may pause the connection. The caller must not start
+    /// further work while `isPaused` is true.
     func charge(_ bytes: Int) {
         guard self.hasBudget else { return }
         self.unpaidBytes += bytes
@@ -132,7 +140,8 @@ final class ConnectionLimiter: ChannelDuplexHandler {
         self.wait(for: budget, delay, bytes: bytes, thenPay: budgets.dropFirst())
     }
 
-    /// Pauses the connection for `delay`, and then charges `bytes` to the budgets in `others`. Checks the remaining delay every 100 ms, because each client that logs in gets a refund, which shortens the delay.
+    /// Pauses the connection for `delay`, and then charges `bytes` to the budgets in `others`. Checks the remaining
+    /// delay every 100 ms, because each client that logs in gets a refund, which shortens the delay.
     private func wait(for budget: ClientBudget, _ delay: Duration, bytes: Int, thenPay others: ArraySlice<ClientBudget>)
     {
         guard let context = self.context else { return }
@@ -154,11 +163,13 @@ final class ConnectionLimiter: ChannelDuplexHandler {
         while let bytes = self.delayed.popFirst() { self.pass(bytes, context) }
         if hasBytes { context.fireChannelReadComplete() }
         context.fireUserInboundEventTriggered(Resumed())
-        // Send the read request through the whole pipeline, because another handler may have paused reading in the meantime.
+        // Send the read request through the whole pipeline, because another handler may have paused reading in the
+        // meantime.
         if isReadPostponed { context.channel.read() }
     }
 
-    /// Records that the client has logged in, so that the limits for anonymous clients no longer apply. From now on, the connection's memory counts towards `group`.
+    /// Records that the client has logged in, so that the limits for anonymous clients no longer apply. From now on,
+    /// the connection's memory counts towards `group`.
     func logIn(group: ConnectionGroup?) {
         guard self.context != nil, !exchange(&self.isLoggedIn, with: true) else { return }
         self.server.anonymous.remove(self.id, from: self.address)

@@ -33,7 +33,8 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
         case invalid(HTTPResponse)
     }
 
-    /// The maximum number of requests that wait for their response. When a client reaches it, the server answers the queued requests, ignores further ones, and closes the connection.
+    /// The maximum number of requests that wait for their response. When a client reaches it, the server answers the
+    /// queued requests, ignores further ones, and closes the connection.
     private static let queueLimit = 32
 
     private let server: ServerContext
@@ -266,7 +267,8 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
         self.state = .closing
         self.queue = []
         self.acceptsRequests = false
-        // Resume reading before closing. The TLS handler closes the channel only when it has read the client's reply to its shutdown message.
+        // Resume reading before closing. The TLS handler closes the channel only when it has read the client's reply to
+        // its shutdown message.
         self.context?.read()
         self.context?.close(promise: nil)
     }
@@ -362,7 +364,8 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
 
 extension HTTPConnectionHandler: ServerConnection {
     func checkTimeouts(now: NIODeadline) {
-        // Count the time limit from the start of the TLS handshake, if it has begun. So the time that the connection was paused by the rate limit does not count against the client.
+        // Count the time limit from the start of the TLS handshake, if it has begun. So the time that the connection
+        // was paused by the rate limit does not count against the client.
         let firstDeadline = (self.limiter.handshakeStart ?? self.opened) + self.server.limits.firstRequestTimeout
         if now > self.deadline ?? firstDeadline { self.closeChannel() }
     }

@@ -77,7 +77,8 @@ package final class HTTPServer: Sendable {
                 .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
                 .childChannelOption(.writeBufferWaterMark, value: waterMark)
                 .childChannelOption(.recvAllocator, value: Self.receiveBuffers)
-                // Read only once per wake-up. With several reads in a row, SwiftNIO SSL would allocate and keep a larger buffer for the decrypted bytes.
+                // Read only once per wake-up. With several reads in a row, SwiftNIO SSL would allocate and keep a
+                // larger buffer for the decrypted bytes.
                 .childChannelOption(.maxMessagesPerRead, value: 1)
                 .childChannelInitializer { channel in
                     channel.eventLoop.makeCompletedFuture {
@@ -87,7 +88,8 @@ package final class HTTPServer: Sendable {
             var address =
                 socket == nil
                 ? try await HostResolver.shared.addresses(of: host, on: group.any(), takesTurn: false).get().first : nil
-            // Debian resolves a machine's own name to 127.0.1.1, which other hosts cannot reach. They resolve the same name to a real address, so listen on all interfaces instead.
+            // Debian resolves a machine's own name to 127.0.1.1, which other hosts cannot reach. They resolve the same
+            // name to a real address, so listen on all interfaces instead.
             if address == "127.0.1.1", address != host { address = "0.0.0.0" }
             if address == "::", Self.hasIPv6 {
                 bootstrap = bootstrap.serverChannelOption(
@@ -114,7 +116,8 @@ package final class HTTPServer: Sendable {
         return probe >= 0 ? Glibc.close(probe) == 0 : errno != EAFNOSUPPORT
     }
 
-    /// Limits the receive buffer of each connection to 16 KiB. A connection keeps its buffer, and SwiftNIO's default would grow to 64 KiB after one large request.
+    /// Limits the receive buffer of each connection to 16 KiB. A connection keeps its buffer, and SwiftNIO's default
+    /// would grow to 64 KiB after one large request.
     static let receiveBuffers = AdaptiveRecvByteBufferAllocator(minimum: 1_024, initial: 2_048, maximum: 16_384)
 
     /// Serves one channel without TLS, for fuzzing. Call this on the channel's event loop.

@@ -3,7 +3,8 @@ package import NIOCore
 
 /// The limits that the server sets for its clients. All sizes are in bytes.
 package struct HTTPServerLimits: Sendable, Hashable {
-    /// The IP addresses of trusted load balancers. For their connections, limits and logs use the client address from the `ProxyHeader` instead of the load balancer's address.
+    /// The IP addresses of trusted load balancers. For their connections, limits and logs use the client address from
+    /// the `ProxyHeader` instead of the load balancer's address.
     package var trustedProxies: [String] = []
     /// The maximum size of a request's URL and all its headers together. A larger request is answered with status
     /// 431.
@@ -15,7 +16,8 @@ package struct HTTPServerLimits: Sendable, Hashable {
     /// The maximum number of connections whose clients have not logged in; see `AnonymousClients`.
     package var anonymousConnections = 1_024
     package var anonymousConnectionsPerAddress = 128
-    /// The rate limit for all connections from one IP address that have not logged in; see `ClientBudget`. All addresses together are limited to four times this rate.
+    /// The rate limit for all connections from one IP address that have not logged in; see `ClientBudget`. All
+    /// addresses together are limited to four times this rate.
     package var anonymousBytesPerSecond = 512 << 10
     /// The maximum size of one WebSocket message, which can consist of several frames. A larger message closes the
     /// connection with code 1009.
@@ -27,11 +29,14 @@ package struct HTTPServerLimits: Sendable, Hashable {
     /// The maximum number of connections. When that many clients have logged in, only other controllers can still
     /// connect, and clients get status 503.
     package var connections = 16_000
-    /// How many connections the server accepts beyond `connections`. It needs them to reject clients with status 503, and to accept other controllers.
+    /// How many connections the server accepts beyond `connections`. It needs them to reject clients with status 503,
+    /// and to accept other controllers.
     package static let spareConnections = 8
-    /// The maximum number of unanswered ordinary requests (see `RPCCallKind`) on one connection. When this number is reached, the server stops reading from the connection.
+    /// The maximum number of unanswered ordinary requests (see `RPCCallKind`) on one connection. When this number is
+    /// reached, the server stops reading from the connection.
     package var concurrentRequests = 1_024
-    /// The maximum number of unanswered waits (requests that wait for an event) and scans (requests with large responses) on one connection. The server rejects further ones, and continues to handle other requests.
+    /// The maximum number of unanswered waits (requests that wait for an event) and scans (requests with large
+    /// responses) on one connection. The server rejects further ones, and continues to handle other requests.
     package var concurrentWaits = 16_384
     /// The time limit for the TLS handshake and the first request together.
     package var firstRequestTimeout = TimeAmount.seconds(10)

@@ -1,15 +1,18 @@
 import NIOCore
 
-/// The first line of a connection from a load balancer, which contains the IP address of the real client. This is version 1 of HAProxy's PROXY protocol.
+/// The first line of a connection from a load balancer, which contains the IP address of the real client. This is
+/// version 1 of HAProxy's PROXY protocol.
 enum ProxyHeader: Equatable {
     case incomplete
     case invalid
-    /// The IP address of the real client. It is nil if the connection does not begin with a PROXY line, or if the load balancer has connected on its own behalf.
+    /// The IP address of the real client. It is nil if the connection does not begin with a PROXY line, or if the load
+    /// balancer has connected on its own behalf.
     case client(String?)
 
     private static let longest = 107
 
-    /// Parses the PROXY line at the beginning of a connection's bytes. If the line is complete, removes it from `bytes`.
+    /// Parses the PROXY line at the beginning of a connection's bytes. If the line is complete, removes it from
+    /// `bytes`.
     init(reading bytes: inout ByteBuffer) {
         let start = bytes.readableBytesView.prefix(Self.longest)
         guard zip(start, "PROXY ".utf8).allSatisfy(==) else {

@@ -6,13 +6,15 @@ import NIOWebSocket
 /// Parses the messages of one connection, and passes the requests to its handler. Any thread can use it.
 final class RPCDispatcher: Sendable {
     enum Outcome: Sendable {
-        /// The request was accepted or rejected, and its response will arrive through `responses`. The caller has nothing more to do.
+        /// The request was accepted or rejected, and its response will arrive through `responses`. The caller has
+        /// nothing more to do.
         case started
         /// The message is malformed, but it has an id. So the client receives an error.
         case answeredWithError
         /// The message cannot be answered. The caller must close the connection.
         case invalid(WebSocketViolation)
-        /// The request waits for an event or has a large response; see `RPCCallKind`. The caller must check the limits for such requests, and then call `start`.
+        /// The request waits for an event or has a large response; see `RPCCallKind`. The caller must check the limits
+        /// for such requests, and then call `start`.
         indirect case notStarted(RPCMessage, RPCCallKind)
     }
 
@@ -33,7 +35,8 @@ final class RPCDispatcher: Sendable {
         self.limits = limits
     }
 
-    /// Parses a message, and passes it to the handler if it is an ordinary request. If `isDraining` is true, the server is stopping, and the request is rejected instead.
+    /// Parses a message, and passes it to the handler if it is an ordinary request. If `isDraining` is true, the server
+    /// is stopping, and the request is rejected instead.
     ///
     /// - Parameter isAlone: whether the connection has no other ordinary request in progress. If so, the response does
     ///   not wait to be sent together with other responses.

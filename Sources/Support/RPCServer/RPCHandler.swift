@@ -8,8 +8,9 @@ import Synchronization
 /// Answers the requests that arrive on one connection. Each connection has its own handler. So a handler can store data
 /// about the client, such as its account.
 package protocol RPCHandler: Sendable {
-    /// Handles one request. Must not block. Requests are passed to this method one at a time and in the order of their arrival, except that a request of the kind `RPCCallKind.scan` can be postponed. Called
-    /// on the connection's event loop.
+    /// Handles one request. Must not block. Requests are passed to this method one at a time and in the order of their
+    /// arrival, except that a request of the kind `RPCCallKind.scan` can be postponed. Called on the connection's event
+    /// loop.
     ///
     /// Any thread may send the response with `reply`, immediately or later. Responses may be sent in another order than
     /// their requests.
@@ -21,7 +22,8 @@ package protocol RPCHandler: Sendable {
     /// block. Any thread may call `send`, exactly once.
     func respond(to request: HTTPRequest, _ send: @escaping @Sendable (HTTPResponse) -> Void)
 
-    /// Reports that the server is falling behind this client. Called before each request while the connection has had unhandled requests for more than a second without a break.
+    /// Reports that the server is falling behind this client. Called before each request while the connection has had
+    /// unhandled requests for more than a second without a break.
     func requestWasDelayed()
 
     /// Called when the connection was closed, on the connection's event loop.
@@ -38,12 +40,14 @@ extension RPCHandler {
     }
 }
 
-/// How the server schedules a request. The kinds `wait` and `scan` count towards a separate limit of unanswered requests, so that they never delay ordinary requests.
+/// How the server schedules a request. The kinds `wait` and `scan` count towards a separate limit of unanswered
+/// requests, so that they never delay ordinary requests.
 package enum RPCCallKind: Sendable {
     case ordinary
     /// A request that is answered only after an event, for example when a lease is free.
     case wait
-    /// A request whose response can be large. A connection handles only one such request at a time, and starts the next when the response has been sent.
+    /// A request whose response can be large. A connection handles only one such request at a time, and starts the next
+    /// when the response has been sent.
     case scan
 }
 
@@ -72,7 +76,9 @@ package struct RPCConnectionInfo: Sendable {
     package var eventLoop: any EventLoop
     /// Closes the connection with WebSocket code 1008 and this reason. Any thread may call it, more than once.
     package var close: @Sendable (_ reason: String) -> Void
-    /// Call this on `eventLoop` when the client has logged in. The limits for anonymous clients then no longer apply. If you pass the group of the client's account, the connection shares that account's processor time and memory limit.
+    /// Call this on `eventLoop` when the client has logged in. The limits for anonymous clients then no longer apply.
+    /// If you pass the group of the client's account, the connection shares that account's processor time and memory
+    /// limit.
     package var logIn: @Sendable (ConnectionGroup?) -> Void
 
     package init(
@@ -105,7 +111,8 @@ package struct RPCReply: Sendable {
         self.once = Once(.closure(send))
     }
 
-    /// Creates a reply to a request on a WebSocket. Unlike the other initializer, this one does not allocate memory for a closure.
+    /// Creates a reply to a request on a WebSocket. Unlike the other initializer, this one does not allocate memory for
+    /// a closure.
     init(to request: RPCDispatcher.PendingRequest) { self.once = Once(.request(request)) }
 
     /// Sends the method's result, which must be an object.
@@ -135,7 +142,8 @@ package struct RPCReply: Sendable {
 
     private final class Once: Sendable {
         private let isSent = Atomic(false)
-        /// The destination of the response. It needs no lock, because only the thread that changes `isSent` to true uses it.
+        /// The destination of the response. It needs no lock, because only the thread that changes `isSent` to true
+        /// uses it.
         private nonisolated(unsafe) var target: Target?
 
         init(_ target: Target) {

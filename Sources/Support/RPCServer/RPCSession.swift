@@ -12,7 +12,8 @@ import NIOWebSocket
 /// `ServerConnections.responses`. The event loop empties this queue, and sends the responses of each connection with
 /// one flush.
 ///
-/// The session takes the next request from its buffer only if `canHandle` is true, and only when `SessionScheduler` gives it time on the event loop.
+/// The session takes the next request from its buffer only if `canHandle` is true, and only when `SessionScheduler`
+/// gives it time on the event loop.
 final class RPCSession: ChannelDuplexHandler {
     typealias InboundIn = Never
     typealias OutboundIn = Never
@@ -29,7 +30,8 @@ final class RPCSession: ChannelDuplexHandler {
         var kind: RPCCallKind
         var result: Result<RPCResult, RPCFailure>
 
-        /// The size in bytes of the text that this response already holds in memory. It is 0 for a result that is encoded only when it is sent.
+        /// The size in bytes of the text that this response already holds in memory. It is 0 for a result that is
+        /// encoded only when it is sent.
         var encodedBytes: Int {
             switch self.result {
             case .success(.text(let text)): text.readableBytes
@@ -58,9 +60,11 @@ final class RPCSession: ChannelDuplexHandler {
         }
     }
 
-    /// While a session waits for the scheduler, it stops reading from the socket when it has buffered more than this many bytes.
+    /// While a session waits for the scheduler, it stops reading from the socket when it has buffered more than this
+    /// many bytes.
     private static let readAheadBytes = 16 << 10
-    /// If a connection has unhandled requests for longer than this without a break, the session calls `RPCHandler.requestWasDelayed`.
+    /// If a connection has unhandled requests for longer than this without a break, the session calls
+    /// `RPCHandler.requestWasDelayed`.
     private static let longestBacklog = TimeAmount.seconds(1)
 
     private let scheduler: SessionScheduler
@@ -77,13 +81,16 @@ final class RPCSession: ChannelDuplexHandler {
     private var isScanning = false
     /// Whether the received bytes may contain another message.
     private var hasInput = false
-    /// Since when the connection has had unhandled requests without a break, in the buffer or in the socket. Nil if it has none.
+    /// Since when the connection has had unhandled requests without a break, in the buffer or in the socket. Nil if it
+    /// has none.
     private var backlogStart: NIODeadline?
-    /// Responses that have not been written to the socket yet, for example because the client has not read the earlier ones.
+    /// Responses that have not been written to the socket yet, for example because the client has not read the earlier
+    /// ones.
     private var responses = Deque<Response>()
     /// The total `encodedBytes` of `responses`.
     private var responseBytes = 0
-    /// Whether `proceed` is running. This prevents recursion, because the channel events that `proceed` causes can call it again.
+    /// Whether `proceed` is running. This prevents recursion, because the channel events that `proceed` causes can call
+    /// it again.
     private var isProceeding = false
     private var isReadPostponed = false
     private var lastReceived = NIODeadline.now()
@@ -117,7 +124,8 @@ final class RPCSession: ChannelDuplexHandler {
 
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
-        // Allow half-closure, so that the session decides when to close the socket. Without this option, SwiftNIO closes it as soon as the client has closed its end.
+        // Allow half-closure, so that the session decides when to close the socket. Without this option, SwiftNIO
+        // closes it as soon as the client has closed its end.
         try? context.channel.syncOptions?.setOption(.allowRemoteHalfClosure, value: true)
     }
 
@@ -140,7 +148,8 @@ final class RPCSession: ChannelDuplexHandler {
         self.dispatcher.take()?.handler.connectionClosed()
     }
 
-    /// Handles a client that has disconnected. Ends its calls immediately, but lets the scheduler close the socket later, so that many disconnections at once do not delay the requests of other clients.
+    /// Handles a client that has disconnected. Ends its calls immediately, but lets the scheduler close the socket
+    /// later, so that many disconnections at once do not delay the requests of other clients.
     private func clientHasLeft(endsTLS: Bool) {
         guard let channel = self.context?.channel else { return }
         self.state = .closing(since: .now())
@@ -152,7 +161,9 @@ final class RPCSession: ChannelDuplexHandler {
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
-        // If nothing has arrived for 500 ms, assume that all earlier requests were handled. `backlogStart` can still be set then, because a read that fills the whole buffer is taken as a sign of more data, even if the socket is empty.
+        // If nothing has arrived for 500 ms, assume that all earlier requests were handled. `backlogStart` can still be
+        // set then, because a read that fills the whole buffer is taken as a sign of more data, even if the socket is
+        // empty.
         if !self.hasInput, NIODeadline.now() - self.lastReceived > .milliseconds(500) { self.backlogStart = nil }
         self.lastReceived = .now()
         self.isPingSent = false
@@ -168,7 +179,8 @@ final class RPCSession: ChannelDuplexHandler {
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         self.unwritableSince = context.channel.isWritable ? nil : .now()
-        // Stop measuring how long requests have been waiting. A client that reads its responses slowly has caused the delay itself, so the delay must not be reported to the handler.
+        // Stop measuring how long requests have been waiting. A client that reads its responses slowly has caused the
+        // delay itself, so the delay must not be reported to the handler.
         self.backlogStart = nil
         self.proceed()
         context.fireChannelWritabilityChanged()
@@ -191,7 +203,8 @@ final class RPCSession: ChannelDuplexHandler {
 
     private var isWritable: Bool { self.unwritableSince == nil }
 
-    /// The maximum total size of a connection's unanswered ordinary requests, in bytes. The other kinds of `RPCCallKind` share a second limit of the same size.
+    /// The maximum total size of a connection's unanswered ordinary requests, in bytes. The other kinds of
+    /// `RPCCallKind` share a second limit of the same size.
     private var requestBytes: Int { 4 * self.server.limits.messageBytes }
 
     private var canHandle: Bool {
@@ -202,7 +215,8 @@ final class RPCSession: ChannelDuplexHandler {
         return self.isWritable && self.ordinary.count < limit && self.ordinary.bytes < byteLimit
     }
 
-    /// Handles buffered requests until the time `end`, which the scheduler has chosen. Handles one request even if `end` has already passed.
+    /// Handles buffered requests until the time `end`, which the scheduler has chosen. Handles one request even if
+    /// `end` has already passed.
     func handleRequests(until end: NIODeadline) {
         self.isProceeding = true
         while self.canHandle, self.handleNext(), NIODeadline.now() < end {}
@@ -210,7 +224,8 @@ final class RPCSession: ChannelDuplexHandler {
         self.proceed()
     }
 
-    /// Does all work that the connection's limits currently allow: sends queued responses, asks the scheduler for time to handle requests, and resumes reading from the socket.
+    /// Does all work that the connection's limits currently allow: sends queued responses, asks the scheduler for time
+    /// to handle requests, and resumes reading from the socket.
     func proceed() {
         guard !exchange(&self.isProceeding, with: true) else { return }
         self.sendResponses()
@@ -223,7 +238,8 @@ final class RPCSession: ChannelDuplexHandler {
         self.checkMemory()
     }
 
-    /// Starts a postponed request of the kind `scan` if that is possible. Otherwise handles the next message or control frame. Returns false if more bytes are needed.
+    /// Starts a postponed request of the kind `scan` if that is possible. Otherwise handles the next message or control
+    /// frame. Returns false if more bytes are needed.
     private func handleNext() -> Bool {
         if !self.isScanning, let (message, bytes) = self.queuedScans.popFirst() {
             self.isScanning = true
@@ -245,7 +261,8 @@ final class RPCSession: ChannelDuplexHandler {
         switch (event, self.state) {
         case (.close(let code), _):
             self.close(code.map { WebSocketErrorCode(codeNumber: Int($0)) } ?? .normalClosure, "")
-            // Turn off half-closure before closing. Otherwise the TLS handler would not finish its shutdown when the client answers.
+            // Turn off half-closure before closing. Otherwise the TLS handler would not finish its shutdown when the
+            // client answers.
             try? self.context?.channel.syncOptions?.setOption(.allowRemoteHalfClosure, value: false)
             self.context?.close(promise: nil)
         case (.keepAlive, _), (_, .closing): break
@@ -321,7 +338,8 @@ final class RPCSession: ChannelDuplexHandler {
     private func checkMemory() {
         guard let channel = self.context?.channel else { return }
         var unsent: Int { (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0 }
-        // A parsed request needs several times the memory of its text, so count waits and scans eight times. Count ordinary requests only once, because the handler has its own limit for their parsed form.
+        // A parsed request needs several times the memory of its text, so count waits and scans eight times. Count
+        // ordinary requests only once, because the handler has its own limit for their parsed form.
         var requests: Int { self.socket.bufferedBytes + self.ordinary.bytes + 8 * self.waitsAndScans.bytes }
         guard !self.limiter.setMemory(unsent + requests + self.responseBytes) else { return }
         self.server.warn(
@@ -346,7 +364,8 @@ final class RPCSession: ChannelDuplexHandler {
 extension RPCSession: ServerConnection {
     func checkTimeouts(now: NIODeadline) {
         let limits = self.server.limits
-        // While the connection is paused, the server does not read, so it can detect a disconnected client only by writing. Therefore, send a ping every second during a pause.
+        // While the connection is paused, the server does not read, so it can detect a disconnected client only by
+        // writing. Therefore, send a ping every second during a pause.
         let pingInterval = self.limiter.isPaused ? min(limits.pingInterval, .seconds(1)) : limits.pingInterval
         if case .closing(let since) = self.state, now - since > limits.closeTimeout {
             self.closeChannel()

@@ -3,7 +3,8 @@ import HoldfastFairness
 import NIOCore
 import Synchronization
 
-/// The connections of one account. They share a memory limit, and `SessionScheduler` treats them as one client when it divides the time of an event loop. Thread-safe.
+/// The connections of one account. They share a memory limit, and `SessionScheduler` treats them as one client when it
+/// divides the time of an event loop. Thread-safe.
 package final class ConnectionGroup: Sendable {
     let id: UInt64
     private let memoryLimit: Int
@@ -14,10 +15,12 @@ package final class ConnectionGroup: Sendable {
         self.memoryLimit = memoryBytes
     }
 
-    /// Whether the account uses more than half of its memory limit. Its busy connections must then finish requests before they begin others, so that the account stays below the limit.
+    /// Whether the account uses more than half of its memory limit. Its busy connections must then finish requests
+    /// before they begin others, so that the account stays below the limit.
     var isShortOfMemory: Bool { self.memory.load(ordering: .relaxed) > self.memoryLimit / 2 }
 
-    /// Adds `bytes`, which can be negative, to the account's memory usage. Returns false if the usage is then above the limit.
+    /// Adds `bytes`, which can be negative, to the account's memory usage. Returns false if the usage is then above the
+    /// limit.
     func addMemory(_ bytes: Int) -> Bool { self.memory.add(bytes, ordering: .relaxed).newValue <= self.memoryLimit }
 }
 
@@ -25,7 +28,8 @@ package final class ConnectionGroup: Sendable {
 /// sessions of each account. Use it only on that event loop.
 final class SessionScheduler {
     private static let turn = TimeAmount.microseconds(250)
-    /// How long the scheduler handles requests without a break. It then lets the event loop read its sockets, so that new requests of other clients are noticed.
+    /// How long the scheduler handles requests without a break. It then lets the event loop read its sockets, so that
+    /// new requests of other clients are noticed.
     private static let longestRun = TimeAmount.milliseconds(4)
     /// How long the scheduler may spend on closing sockets after each period of handling requests.
     private static let closingTurn = TimeAmount.microseconds(500)
@@ -38,14 +42,16 @@ final class SessionScheduler {
 
     init(eventLoop: any EventLoop) { self.eventLoop = eventLoop }
 
-    /// Queues the session for one time slice in which it can handle requests, unless it is already queued. All clients that have not logged in share the time of one account.
+    /// Queues the session for one time slice in which it can handle requests, unless it is already queued. All clients
+    /// that have not logged in share the time of one account.
     func schedule(_ session: RPCSession, id: UInt64, group: ConnectionGroup?) {
         guard self.sessions.updateValue((session, group?.id ?? .max), forKey: Int(id)) == nil else { return }
         self.queue.insert(Int(id), account: group?.id ?? .max)
         self.runSoon()
     }
 
-    /// Calls `close` later, after the scheduler has spent some time on waiting requests. Closing thousands of sockets in a row would delay those requests.
+    /// Calls `close` later, after the scheduler has spent some time on waiting requests. Closing thousands of sockets
+    /// in a row would delay those requests.
     func scheduleClose(_ close: @escaping () -> Void) {
         self.pendingCloses.append(close)
         self.runSoon()

@@ -2,7 +2,8 @@ package import FoundationEssentials
 import Glibc
 import HoldfastUtilities
 
-/// Formats log lines and program output for standard output and standard error. Also keeps the latest lines in memory for the command `logs`. Thread-safe.
+/// Formats log lines and program output for standard output and standard error. Also keeps the latest lines in memory
+/// for the command `logs`. Thread-safe.
 package final class Console: Sendable {
     /// One or more lines that were written together.
     package struct Batch: Sendable {
@@ -28,7 +29,8 @@ package final class Console: Sendable {
     private struct Memory {
         var lastNumber = 0
         var unfinished: [OutputSource: Batch] = [:]
-        /// The latest lines of each program, by worker name. The agent's own lines have the key nil. Each entry has its own size limit, so that one program cannot displace the lines of others.
+        /// The latest lines of each program, by worker name. The agent's own lines have the key nil. Each entry has its
+        /// own size limit, so that one program cannot displace the lines of others.
         var recent: [String?: (batches: ArraySlice<Batch>, size: Int)] = [:]
     }
 
@@ -36,7 +38,8 @@ package final class Console: Sendable {
     private static let rememberedPrograms = 512
     private static let ownName = "agent"
     private static let lineFeed = UInt8(ascii: "\n")
-    /// The metadata keys that the short form of an engine's log line omits, because the message already contains their values.
+    /// The metadata keys that the short form of an engine's log line omits, because the message already contains their
+    /// values.
     private static let repeatedKeys: Set = [
         "event", "manifold", "generation", "attempt", "reason", "error", "retry-in-ms", "plugin",
     ]
@@ -67,7 +70,8 @@ package final class Console: Sendable {
         self.nameWidth.withLock { $0 = max($0, min(names.map(\.count).max() ?? 0, 24)) }
     }
 
-    /// Returns the bytes that must be written to `stream` to show `output`. Call this in the order of the writes, because on a terminal the result depends on the previous output.
+    /// Returns the bytes that must be written to `stream` to show `output`. Call this in the order of the writes,
+    /// because on a terminal the result depends on the previous output.
     func bytes(of output: Output, for stream: StandardStream) -> [UInt8] {
         guard self.terminals.contains(stream) else { return output.bytes }
         return self.cursors.withLock {
@@ -77,7 +81,9 @@ package final class Console: Sendable {
         }
     }
 
-    /// Stores a program's line that has no line feed yet, or removes the stored line if `line` is empty. The caller must already have hidden the secrets in it. Returns the formatted line if the stream is a terminal and the line is not empty, and otherwise nil.
+    /// Stores a program's line that has no line feed yet, or removes the stored line if `line` is empty. The caller
+    /// must already have hidden the secrets in it. Returns the formatted line if the stream is a terminal and the line
+    /// is not empty, and otherwise nil.
     func format(unfinished line: [UInt8], from source: OutputSource, at time: Date = Date()) -> Output? {
         self.memory.withLock { memory in
             memory.lastNumber += 1
@@ -122,13 +128,15 @@ package final class Console: Sendable {
         return Output(bytes: result, source: source, prefixLength: prefix.count)
     }
 
-    /// Formats one of the agent's own log lines, and stores it for the command `logs`. The caller must already have hidden the secrets in it.
+    /// Formats one of the agent's own log lines, and stores it for the command `logs`. The caller must already have
+    /// hidden the secrets in it.
     func format(_ line: LogLine) -> Output {
         let (isEvent, worker) = (line.metadata["event"] != nil, line.metadata["manifold"])
         let text = line.shortText(omitting: isEvent ? Self.repeatedKeys : ["manifold", "generation", "attempt"])
         self.remember(Array(text.utf8), of: worker, isOwn: true, isEvent: isEvent, at: line.time)
         guard self.terminals.contains(.errors) else { return Output(bytes: Array(line.text.utf8)) }
-        // Begin the engine's messages with a carriage return, so that the message about a shutdown overwrites the ^C that the terminal has printed.
+        // Begin the engine's messages with a carriage return, so that the message about a shutdown overwrites the ^C
+        // that the terminal has printed.
         let start = line.metadata["event"] == "engine" ? "\r" : ""
         return Output(bytes: Array((start + self.terminalPrefix(isEvent ? nil : worker, at: line.time) + text).utf8))
     }
@@ -163,7 +171,8 @@ package final class Console: Sendable {
         }
     }
 
-    /// Returns the stored lines whose sequence number is greater than `number`, oldest first. Selects the lines of `worker` and its nested workers, or all lines if `worker` is nil.
+    /// Returns the stored lines whose sequence number is greater than `number`, oldest first. Selects the lines of
+    /// `worker` and its nested workers, or all lines if `worker` is nil.
     package func recent(of worker: String?, after number: Int, onlyUnfinished: Bool = false) -> [Batch] {
         self.memory.withLock { (onlyUnfinished ? [] : $0.recent.values.flatMap(\.batches)) + $0.unfinished.values }
             .filter { $0.number > number && (worker == nil || "\($0.worker ?? "")/".hasPrefix("\(worker ?? "")/")) }

@@ -48,7 +48,8 @@ public struct JournalQuery: Sendable, Hashable {
     private let start: Start
     private var isNewestFirst = false
 
-    /// Creates a query. Each dictionary in `alternatives` maps field names to values, and an entry is selected if it has all the values of at least one dictionary. If `alternatives` is empty, the query selects all entries.
+    /// Creates a query. Each dictionary in `alternatives` maps field names to values, and an entry is selected if it
+    /// has all the values of at least one dictionary. If `alternatives` is empty, the query selects all entries.
     public init(matching alternatives: [[String: String]] = [], from start: Start = .beginning) {
         self.alternatives = alternatives.contains([:]) ? [] : alternatives
         self.start = start
@@ -105,7 +106,8 @@ public struct JournalQuery: Sendable, Hashable {
                 )
             )
             defer { holdfast_sd_journal_close(journal) }
-            // Asking for the descriptor makes libsystemd watch the journal's files. Do this before reading, so that the reader notices if journald switches to a new file.
+            // Asking for the descriptor makes libsystemd watch the journal's files. Do this before reading, so that the
+            // reader notices if journald switches to a new file.
             if follow { try check(holdfast_sd_journal_get_fd(journal)) }
             try query.seek(journal)
             if query.isNewestFirst { try check(holdfast_sd_journal_seek_tail(journal)) }
@@ -131,7 +133,8 @@ public struct JournalQuery: Sendable, Hashable {
         switch self.start {
         case .beginning: break
         case .end:
-            // From systemd 254 on, a reader finds new entries only if it has first moved back to the last one. Move back before adding the filters below, because the journal may not contain a matching entry yet.
+            // From systemd 254 on, a reader finds new entries only if it has first moved back to the last one. Move
+            // back before adding the filters below, because the journal may not contain a matching entry yet.
             try check(holdfast_sd_journal_seek_tail(journal))
             if try check(holdfast_sd_journal_previous(journal)) == 0 {
                 try check(holdfast_sd_journal_seek_head(journal))

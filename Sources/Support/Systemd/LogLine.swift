@@ -13,7 +13,8 @@ public struct LogLine: Sendable {
     var file = #fileID
     var line: UInt = 0
     var function = ""
-    /// Additional keys and values for the line. Each becomes a field in the journal. For example, the key `retry-in-ms` becomes the field `RETRY_IN_MS`.
+    /// Additional keys and values for the line. Each becomes a field in the journal. For example, the key `retry-in-ms`
+    /// becomes the field `RETRY_IN_MS`.
     public var metadata: [String: String]
     /// The original output if an external program has written this line. Nil for the process's own log lines.
     var output: ProgramLine?
@@ -51,7 +52,8 @@ public struct LogLine: Sendable {
         self.text(after: [.info, .notice].contains(self.level) ? "" : "\(self.level.rawValue): ", omitting: keys)
     }
 
-    /// Returns `prefix`, the message and the metadata except `keys` as a single line. Line feeds in the message and the metadata are escaped.
+    /// Returns `prefix`, the message and the metadata except `keys` as a single line. Line feeds in the message and the
+    /// metadata are escaped.
     private func text(after prefix: String, omitting keys: Set<String>) -> String {
         let metadata = self.metadata.filter { !keys.contains($0.key) }.sorted(by: <).map { " \($0.key)=\($0.value)" }
             .joined()

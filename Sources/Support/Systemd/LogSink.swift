@@ -43,16 +43,19 @@ public final class LogSink: Sendable {
         return DispatchQueue(label: "holdfast.log")
     }()
     private let prepareForJournal: @Sendable (inout LogLine) -> Void
-    /// True during the last half second of a slow `flush`. Queued output of external programs is then dropped, so that the process's own log lines can still be written in time.
+    /// True during the last half second of a slow `flush`. Queued output of external programs is then dropped, so that
+    /// the process's own log lines can still be written in time.
     private static let skipsOutput = Atomic(false)
     private let queuedOwnBytes = Locked(0)
     private let queuedOutputBytes = Locked(0)
     package let console = Console()
-    /// For each stream, how many bytes of external programs' output are queued through `ProgramConsole` and not yet written.
+    /// For each stream, how many bytes of external programs' output are queued through `ProgramConsole` and not yet
+    /// written.
     private let backlogs = Locked<[StandardStream: Int]>([:])
     private let writeCount = Atomic(0)
     private let dropped = Atomic(0)
-    /// The value that `dropped` had when the last warning about dropped lines was written. Only code on `queue` uses this property and `isReportScheduled`.
+    /// The value that `dropped` had when the last warning about dropped lines was written. Only code on `queue` uses
+    /// this property and `isReportScheduled`.
     private let reported = Atomic(0)
     private let isReportScheduled = Atomic(false)
     /// The index of `level` in `Logger.Level.allCases`, because an `Atomic` cannot store the level itself.
@@ -96,7 +99,8 @@ public final class LogSink: Sendable {
         return .journal
     }
 
-    /// Blocks until all queued lines are written, but at most for two seconds. The same happens automatically when the process calls `exit`.
+    /// Blocks until all queued lines are written, but at most for two seconds. The same happens automatically when the
+    /// process calls `exit`.
     public func flush() { Self.flush() }
 
     private static func flush() {
@@ -130,7 +134,8 @@ public final class LogSink: Sendable {
         }
     }
 
-    /// Logs a warning with the number of newly dropped lines. Writes at most one warning a second, so that the warnings do not delay a slow log even more.
+    /// Logs a warning with the number of newly dropped lines. Writes at most one warning a second, so that the warnings
+    /// do not delay a slow log even more.
     private func reportDroppedLines() {
         let total = self.droppedLines
         let count = total - self.reported.load(ordering: .relaxed)
@@ -166,13 +171,15 @@ public final class LogSink: Sendable {
         return self.write(formatted, to: self.streamOf(output.source))
     }
 
-    /// Returns the stream to which a program's output is written. If standard output and standard error lead to the same place, all output uses standard error, so that it stays in order.
+    /// Returns the stream to which a program's output is written. If standard output and standard error lead to the
+    /// same place, all output uses standard error, so that it stays in order.
     private func streamOf(_ source: OutputSource) -> StandardStream { self.hasOneDestination ? .errors : source.stream }
 
     /// Returns whether all bytes were written.
     private func write(_ output: Console.Output, to stream: StandardStream) -> Bool {
         let all = self.console.bytes(of: output, for: stream)
-        // Write at most 4 KiB at a time to a pipe or a terminal. `finishOutput` counts the writes, so it can then tell a slow reader from a stalled one.
+        // Write at most 4 KiB at a time to a pipe or a terminal. `finishOutput` counts the writes, so it can then tell
+        // a slow reader from a stalled one.
         let limit = all.count > 4_096 && lseek(stream.rawValue, 0, SEEK_CUR) < 0 ? 4_096 : all.count
         var bytes = all[...]
         while !bytes.isEmpty {
@@ -200,7 +207,8 @@ public final class LogSink: Sendable {
         return line.journalFields(identifier: self.identifier).map { Array($0.utf8) }
     }
 
-    /// If standard output and standard error share one connection to the journal, gives standard output its own connection with the level `info`.
+    /// If standard output and standard error share one connection to the journal, gives standard output its own
+    /// connection with the level `info`.
     ///
     /// The unit's `SyslogLevel=err` then applies only to standard error, where crashes are reported.
     package func separateStandardOutput() {
@@ -226,9 +234,12 @@ private func sendToJournal(_ fields: [[UInt8]]) -> Bool {
 }
 
 extension LogSink: ProgramConsole {
-    /// The maximum number of queued bytes of program output for each stream. Further output is dropped. Running programs never reach this limit, because they are made to wait much earlier. Only the final lines of very many programs that have exited can reach it.
+    /// The maximum number of queued bytes of program output for each stream. Further output is dropped. Running
+    /// programs never reach this limit, because they are made to wait much earlier. Only the final lines of very many
+    /// programs that have exited can reach it.
     private static let largestBacklog = 64 << 20
-    /// The queue for writes to standard output. It is separate from `queue`, so that a stalled reader of standard output does not delay the agent's log on standard error.
+    /// The queue for writes to standard output. It is separate from `queue`, so that a stalled reader of standard
+    /// output does not delay the agent's log on standard error.
     private static let outputQueue = DispatchQueue(label: "holdfast.output")
 
     package var usesJournal: Bool { self.destination == .journal }
@@ -244,7 +255,8 @@ extension LogSink: ProgramConsole {
     }
 
     package func showUnfinished(_ line: [UInt8], from source: OutputSource) {
-        // Skip the unfinished line if 1 MiB of output is still queued. Such lines are usually states of a progress bar, which a slow terminal need not show.
+        // Skip the unfinished line if 1 MiB of output is still queued. Such lines are usually states of a progress bar,
+        // which a slow terminal need not show.
         guard let output = self.console.format(unfinished: line, from: source), !self.usesJournal,
             self.backlog(of: source.stream) < 1 << 20
         else { return }
@@ -266,7 +278,8 @@ extension LogSink: ProgramConsole {
         Self.queue.async { self.reportDroppedLines() }
     }
 
-    /// Waits until the queued output of all external programs is written. Returns false if no write succeeds for five seconds, or if the task is cancelled.
+    /// Waits until the queued output of all external programs is written. Returns false if no write succeeds for five
+    /// seconds, or if the task is cancelled.
     package func finishOutput(clock: some Clock<Duration>) async -> Bool {
         var (count, lastProgress) = (0, clock.now)
         while self.backlogs.withLock({ $0.values.contains { $0 > 0 } }) {

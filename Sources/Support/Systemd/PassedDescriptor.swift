@@ -1,8 +1,8 @@
 import Glibc
 internal import HoldfastCSystemd
 
-/// A file descriptor that systemd has passed to this process, either from a socket unit, or because an earlier process of this service saved it with `ServiceNotifier.store`. See
-/// `sd_listen_fds(3)`.
+/// A file descriptor that systemd has passed to this process, either from a socket unit, or because an earlier process
+/// of this service saved it with `ServiceNotifier.store`. See `sd_listen_fds(3)`.
 public struct PassedDescriptor: Sendable, Hashable {
     /// The file descriptor. Child processes do not inherit it.
     public let descriptor: Int32

@@ -32,9 +32,11 @@ public struct ServiceNotifier: Sendable {
         /// The service has begun to stop. This starts the stop time-out: systemd ends the service if it still runs
         /// after `TimeoutStopSec=`. So send this state only if the process will exit.
         case stopping
-        /// The service is still working. Send this state at intervals shorter than `watchdogTimeout`, or systemd ends the service.
+        /// The service is still working. Send this state at intervals shorter than `watchdogTimeout`, or systemd ends
+        /// the service.
         case watchdog
-        /// Asks systemd to allow this much more time, counted from now, for the current start, reload or stop. systemd also postpones its watchdog by this time, so send several short extensions instead of one long one.
+        /// Asks systemd to allow this much more time, counted from now, for the current start, reload or stop. systemd
+        /// also postpones its watchdog by this time, so send several short extensions instead of one long one.
         case extendTimeout(Duration)
         /// A line of text that `systemctl status` shows. The text is cut to about 2,000 bytes, because systemd drops a
         /// whole message of more than 4,096 bytes, including a `ready` in that message.
@@ -81,7 +83,8 @@ public struct ServiceNotifier: Sendable {
     /// Blocks until systemd has processed all earlier messages, but at most for five seconds. Returns whether systemd
     /// has processed them.
     ///
-    /// Call this in a child process of the service that exits right after it has sent a message. Once the sender has exited, systemd can no longer find out which unit the message belongs to.
+    /// Call this in a child process of the service that exits right after it has sent a message. Once the sender has
+    /// exited, systemd can no longer find out which unit the message belongs to.
     ///
     /// This method sends `BARRIER=1` in a separate message, because systemd ignores `READY=1` in a message that
     /// contains `BARRIER=1`.
@@ -123,7 +126,9 @@ public struct ServiceNotifier: Sendable {
 
     /// Runs `reload`, and reports its beginning and its end, as a unit with `Type=notify-reload` requires.
     ///
-    /// systemd considers a reload finished only when it receives `READY=1`, so this method sends that message even if `reload` throws an error. If the service has not reported `ready` yet, nothing is sent, because systemd would take `READY=1` to mean that the service has started.
+    /// systemd considers a reload finished only when it receives `READY=1`, so this method sends that message even if
+    /// `reload` throws an error. If the service has not reported `ready` yet, nothing is sent, because systemd would
+    /// take `READY=1` to mean that the service has started.
     ///
     /// - Throws: the error of `reload`.
     public func reloading<Failure>(_ reload: () async throws(Failure) -> Void) async throws(Failure) {

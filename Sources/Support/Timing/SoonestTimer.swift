@@ -5,8 +5,8 @@ package import HoldfastUtilities
 /// Use it for a state machine that is protected by a lock. After each change of the state machine, read its earliest
 /// deadline, release the lock, and pass the deadline to `arm`.
 ///
-/// If the state machine drops its earliest deadline, the timer still fires at that time. So the action must check which deadlines
-/// have really passed. Then it must read the earliest remaining deadline and call `arm` again.
+/// If the state machine drops its earliest deadline, the timer still fires at that time. So the action must check which
+/// deadlines have really passed. Then it must read the earliest remaining deadline and call `arm` again.
 package final class SoonestTimer: Sendable {
     private struct State: Sendable {
         /// The time at which the current timer fires. `nil` if there is no timer.

@@ -1,10 +1,14 @@
-/// An adaptive limit for the number of unanswered requests to a server. It keeps the server's queue short, for both short and long network round trips.
+/// An adaptive limit for the number of unanswered requests to a server. It keeps the server's queue short, for both
+/// short and long network round trips.
 ///
-/// While the caller uses at least half of the limit and answers are prompt, the limit doubles with each round trip. When answers are late, the
-/// limit shrinks equally quickly. An answer is late if it takes clearly longer than the fastest recent answer. This is
-/// delay-based congestion control, as in LEDBAT (RFC 6817).
+/// While the caller uses at least half of the limit and answers are prompt, the limit doubles with each round trip.
+/// When answers are late, the limit shrinks equally quickly. An answer is late if it takes clearly longer than the
+/// fastest recent answer. This is delay-based congestion control, as in LEDBAT (RFC 6817).
 package struct AdaptiveWindow: Sendable {
-    /// The shortest measured round trip is discarded after one or two periods of this length, because the network can change. A period ends only after the limit has been at its minimum, when the server's queue is short. Otherwise the next measurement would include queueing time that this client causes, and the queue would grow with each period.
+    /// The shortest measured round trip is discarded after one or two periods of this length, because the network can
+    /// change. A period ends only after the limit has been at its minimum, when the server's queue is short. Otherwise
+    /// the next measurement would include queueing time that this client causes, and the queue would grow with each
+    /// period.
     private static let period = Duration.seconds(5)
     /// How much longer than the fastest recent answer an answer may take before it counts as late and lowers the limit.
     private static let queueTime = Duration.milliseconds(40)
@@ -32,7 +36,8 @@ package struct AdaptiveWindow: Sendable {
 
     /// Call this for each request. `inFlight` includes the new request.
     package mutating func recordRequest(inFlight: Int, now: Uptime) {
-        // If less than half of the limit was used for a whole period, reset the limit to its minimum, because the server's capacity may have changed since then.
+        // If less than half of the limit was used for a whole period, reset the limit to its minimum, because the
+        // server's capacity may have changed since then.
         if let lastFull = self.lastFull, now - lastFull > Self.period { self.setLimit(0) }
         if inFlight * 2 >= self.limit { self.lastFull = now }
     }

@@ -8,7 +8,8 @@
 /// 1. The first release can read the new version, but still writes the old one.
 /// 2. The second release writes the new version, and can still read the old one.
 ///
-/// `StoredFormatTests` reads stored log entries and snapshots. When you change a format, keep the existing test data, and add data in the new version.
+/// `StoredFormatTests` reads stored log entries and snapshots. When you change a format, keep the existing test data,
+/// and add data in the new version.
 package enum FormatVersion {
     /// The version that this release writes for the lease operations in a Raft log entry.
     package static let logEntry: UInt8 = 9
@@ -24,6 +25,8 @@ package enum FormatVersion {
     package static let leaseMessage: UInt8 = 4
     /// The version of the list of a cluster's controllers, which is stored in the Raft log and in each snapshot.
     package static let clusterConfiguration: UInt8 = 2
-    /// The versions of the protocol between controllers that this release supports. Two controllers can communicate only if they have a version in common. Version 5 has the same messages as version 4. By offering it, a controller declares that it can apply Raft log entries of version 9.
+    /// The versions of the protocol between controllers that this release supports. Two controllers can communicate
+    /// only if they have a version in common. Version 5 has the same messages as version 4. By offering it, a
+    /// controller declares that it can apply Raft log entries of version 9.
     package static let peerProtocols: ClosedRange<UInt16> = 5...5
 }

@@ -1,11 +1,14 @@
 /// The secrets of this process, which logs, errors and reports must not show. Thread-safe.
 package enum KnownSecrets {
     package static let placeholder = "<secret>"
-    /// Secrets with fewer characters than this are not hidden. Such short texts also occur in ordinary words and numbers, and a reader could guess the secret from the places where it was replaced.
+    /// Secrets with fewer characters than this are not hidden. Such short texts also occur in ordinary words and
+    /// numbers, and a reader could guess the secret from the places where it was replaced.
     private static let shortest = 6
     private static let finder = Locked<SecretFinder?>(nil)
 
-    /// Registers a secret, so that `hide` replaces it. Each line of the secret is registered separately, because the output of programs is logged line by line. Each line is also registered with Swift's string escapes and with the percent-encoding of URLs.
+    /// Registers a secret, so that `hide` replaces it. Each line of the secret is registered separately, because the
+    /// output of programs is logged line by line. Each line is also registered with Swift's string escapes and with the
+    /// percent-encoding of URLs.
     package static func add(_ secret: String) {
         let lines = secret.split(whereSeparator: \.isNewline).map(String.init).filter { $0.count >= Self.shortest }
         let forms = lines.flatMap { [$0, String($0.debugDescription.dropFirst().dropLast()), Self.percentEncoded($0)] }
@@ -37,7 +40,8 @@ package enum KnownSecrets {
         Self.finder.withLock { $0 }?.hide(in: bytes) ?? bytes
     }
 
-    /// Returns the length of the prefix of `bytes` that is safe to show before more bytes arrive. The bytes after that prefix could be the beginning of a secret.
+    /// Returns the length of the prefix of `bytes` that is safe to show before more bytes arrive. The bytes after that
+    /// prefix could be the beginning of a secret.
     package static func safeLength(of bytes: [UInt8]) -> Int {
         Self.finder.withLock { $0 }?.safeLength(of: bytes) ?? bytes.count
     }
@@ -63,7 +67,8 @@ private struct SecretFinder {
         let secrets = self.buckets.flatMap(\.self)
         var length = text.count
         func mayBegin(_ secret: [UInt8], at start: Int) -> Bool { zip(secret, text[start...]).allSatisfy(==) }
-        // Shorten the text until its end cannot be within a secret. One step is not enough, because cutting before one secret can cut through another secret that overlaps it.
+        // Shorten the text until its end cannot be within a secret. One step is not enough, because cutting before one
+        // secret can cut through another secret that overlaps it.
         while let start = secrets.compactMap({ secret in
             (max(length - secret.count + 1, 0)..<length).first { mayBegin(secret, at: $0) }
         }).min() {
@@ -72,7 +77,8 @@ private struct SecretFinder {
         return length
     }
 
-    /// Returns the text with each secret replaced by a placeholder, or nil if the text contains no secret. Secrets that overlap get one placeholder.
+    /// Returns the text with each secret replaced by a placeholder, or nil if the text contains no secret. Secrets that
+    /// overlap get one placeholder.
     func hide(in text: [UInt8]) -> [UInt8]? {
         var (result, hiddenUpTo) = ([UInt8](), 0)
         for start in text.indices.dropLast(Self.hashedBytes - 1) {

@@ -3,8 +3,8 @@ import Glibc
 /// A value that is protected by a mutex. The mutex is not recursive. `docs/contributing/architecture.md` gives the
 /// order of nested locks.
 ///
-/// This is the only kind of lock in the package. The engine does not depend on SwiftNIO and so cannot use its lock, and ThreadSanitizer reports
-/// false data races with `Synchronization.Mutex`.
+/// This is the only kind of lock in the package. The engine does not depend on SwiftNIO and so cannot use its lock, and
+/// ThreadSanitizer reports false data races with `Synchronization.Mutex`.
 @usableFromInline package final class Locked<State> {
     @usableFromInline var state: State
     @usableFromInline let mutex = PosixMutex()

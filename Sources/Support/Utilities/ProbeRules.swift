@@ -1,7 +1,8 @@
-/// Decides when to run probes, which check whether a service is ready or still works. Workers, external programs and `holdfast lease run` all use these rules.
+/// Decides when to run probes, which check whether a service is ready or still works. Workers, external programs and
+/// `holdfast lease run` all use these rules.
 ///
-/// A probe is a closure that receives its time limit. It returns nil if the check succeeds, and otherwise a description of the problem. The functions throw if the
-/// task is cancelled.
+/// A probe is a closure that receives its time limit. It returns nil if the check succeeds, and otherwise a description
+/// of the problem. The functions throw if the task is cancelled.
 package enum ProbeRules {
     // The defaults for external programs.
     package static let defaultInterval = Duration.seconds(2)
@@ -11,14 +12,16 @@ package enum ProbeRules {
 
     /// Repeats a probe until it succeeds. Each attempt has `interval` as its time limit, but at least one second.
     ///
-    /// The first attempts follow each other quickly, so that a fast start is noticed early. The pauses then grow with the elapsed time, until there is one attempt per `interval`.
+    /// The first attempts follow each other quickly, so that a fast start is noticed early. The pauses then grow with
+    /// the elapsed time, until there is one attempt per `interval`.
     package static func waitUntilReady(
         every interval: Duration,
         clock: some Clock<Duration>,
         probe: (Duration) async throws -> String?
     ) async throws {
         let start = clock.now
-        // Pause for at least as long as the probe took, so that a slow probe leaves processor time for the starting service.
+        // Pause for at least as long as the probe took, so that a slow probe leaves processor time for the starting
+        // service.
         func pause(afterProbe time: Duration) -> Duration {
             max(Self.firstPause, start.duration(to: clock.now) / 5, time)
         }
@@ -27,7 +30,8 @@ package enum ProbeRules {
         }
     }
 
-    /// Probes a ready service once per `interval` until the probe has failed `failures` times in a row. Then returns a description of the last failure. Each attempt has `interval` as its time limit.
+    /// Probes a ready service once per `interval` until the probe has failed `failures` times in a row. Then returns a
+    /// description of the last failure. Each attempt has `interval` as its time limit.
     package static func waitUntilStuck(
         every interval: Duration,
         failures: Int = Self.failureLimit,
@@ -42,7 +46,8 @@ package enum ProbeRules {
         }
     }
 
-    /// Repeats `attempt` at least once per `interval` until it returns a value. `longestPause` receives the time that an attempt has taken, and returns the longest pause before the next one.
+    /// Repeats `attempt` at least once per `interval` until it returns a value. `longestPause` receives the time that
+    /// an attempt has taken, and returns the longest pause before the next one.
     private static func repeating<Result>(
         every interval: Duration,
         longestPause: (Duration) -> Duration,

@@ -17,30 +17,36 @@ package struct OutputSource: Hashable, Sendable {
     }
 }
 
-/// The interface through which external programs' output reaches an agent's standard output, its standard error, and the recent lines that it keeps for the command `logs`. Thread-safe, and no method blocks.
+/// The interface through which external programs' output reaches an agent's standard output, its standard error, and
+/// the recent lines that it keeps for the command `logs`. Thread-safe, and no method blocks.
 package protocol ProgramConsole: Sendable {
-    /// Whether the agent logs to the systemd journal. If so, callers must log complete lines instead of passing them to `write`.
+    /// Whether the agent logs to the systemd journal. If so, callers must log complete lines instead of passing them to
+    /// `write`.
     var usesJournal: Bool { get }
     /// Whether standard output and standard error lead to the same terminal, pipe or file.
     var hasOneDestination: Bool { get }
-    /// The number of columns that the time and the worker's name occupy before each line. Nil unless standard output is a terminal.
+    /// The number of columns that the time and the worker's name occupy before each line. Nil unless standard output is
+    /// a terminal.
     var terminalMargin: Int? { get }
 
     /// In a terminal, each line begins with a worker's name. This method widens that column so that these names fit.
     func align(_ names: [String])
     /// Queues whole lines, including their line feeds.
     func write(_ lines: [UInt8], from source: OutputSource)
-    /// Shows a line that has no line feed yet, both in a terminal and in the output of the command `logs`. The next call for the same source replaces the line.
+    /// Shows a line that has no line feed yet, both in a terminal and in the output of the command `logs`. The next
+    /// call for the same source replaces the line.
     func showUnfinished(_ line: [UInt8], from source: OutputSource)
     /// Returns how many bytes of external programs' output are queued for this stream and not yet written.
     func backlog(of stream: StandardStream) -> Int
 }
 
-/// The console that receives the output of external programs. An agent sets it when it starts. It stays nil if the agent uses a log handler other than `ServiceLogHandler`.
+/// The console that receives the output of external programs. An agent sets it when it starts. It stays nil if the
+/// agent uses a log handler other than `ServiceLogHandler`.
 package let programConsole = Locked<(any ProgramConsole)?>(nil)
 
 extension ArraySlice<UInt8> {
-    /// Returns the text that a terminal would show for this line. Removes text that is overwritten after a carriage return, and escape sequences such as those that move the cursor or clear the screen (ECMA-48).
+    /// Returns the text that a terminal would show for this line. Removes text that is overwritten after a carriage
+    /// return, and escape sequences such as those that move the cursor or clear the screen (ECMA-48).
     package func visibleText(keepingColours: Bool) -> [UInt8] {
         let (escape, bell): (UInt8, UInt8) = (0x1B, 0x07)
         var (text, rest, isAtStart) = ([UInt8](), self, false)

@@ -1,4 +1,5 @@
-/// The times at which an external program that runs under a lease is sent its stop signal, and then SIGKILL. Each extension of the lease replaces them with later times.
+/// The times at which an external program that runs under a lease is sent its stop signal, and then SIGKILL. Each
+/// extension of the lease replaces them with later times.
 package struct ProgramDeadlines: Codable, Hashable, Sendable {
     package var stop: Uptime
     package var kill: Uptime
@@ -14,7 +15,8 @@ package struct ProgramDeadlines: Codable, Hashable, Sendable {
         self.init(stop: stop, kill: kill)
     }
 
-    /// Calls `send` whenever one of the streams reports that its lease has changed, until the task is cancelled. `send` must read the program's current deadlines and pass them on.
+    /// Calls `send` whenever one of the streams reports that its lease has changed, until the task is cancelled. `send`
+    /// must read the program's current deadlines and pass them on.
     package static func follow(_ changes: [AsyncStream<Void>], send: @escaping @Sendable () -> Void) async {
         // Without this lock, older deadlines could be sent after newer ones.
         let lock = Locked(())
@@ -24,5 +26,7 @@ package struct ProgramDeadlines: Codable, Hashable, Sendable {
     }
 }
 
-/// The name of the environment variable that lists the fencing tokens of all leases under which a program runs. If the program itself calls `lease run` for one of these leases, it would wait forever, so the variable is used to reject that call.
+/// The name of the environment variable that lists the fencing tokens of all leases under which a program runs. If the
+/// program itself calls `lease run` for one of these leases, it would wait forever, so the variable is used to reject
+/// that call.
 package let outerTokensVariable = "HOLDFAST_OUTER_TOKENS"

@@ -1,4 +1,5 @@
-/// The settings with which a program claims its lease. They come either from the options of `holdfast lease run`, or from the program's entry in the configuration of `holdfast-agent`.
+/// The settings with which a program claims its lease. They come either from the options of `holdfast lease run`, or
+/// from the program's entry in the configuration of `holdfast-agent`.
 package struct ServiceLease: Sendable {
     package static let defaultDuration = Duration.seconds(30)
     package static let durations = Duration.seconds(2)...Duration.seconds(86_400)

@@ -18,7 +18,8 @@ private struct Entry: Comparable {
 package struct TimerHeap<Value: Sendable>: Sendable {
     package typealias Timer = (id: TimerID, time: Duration, value: Value)
 
-    /// The timers ordered by time. Cancelled timers are removed lazily, so the heap can contain some, but its earliest entry is never a cancelled one.
+    /// The timers ordered by time. Cancelled timers are removed lazily, so the heap can contain some, but its earliest
+    /// entry is never a cancelled one.
     private var order = Heap<Entry>()
     private var values: [TimerID: Value] = [:]
     private var lastNumber: UInt64 = 0

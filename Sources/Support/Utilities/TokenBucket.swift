@@ -1,4 +1,5 @@
-/// A rate limiter that allows bursts. Each unit of work takes a token from a bucket, which starts full and refills at a fixed rate.
+/// A rate limiter that allows bursts. Each unit of work takes a token from a bucket, which starts full and refills at a
+/// fixed rate.
 ///
 /// This is the "generic cell rate algorithm" of ITU-T I.371, which stores a time instead of the number of tokens.
 package struct TokenBucket: Sendable {

@@ -130,7 +130,8 @@ struct BurstTests {
 }
 
 extension LeaseHolding {
-    /// Advances the time until the client sends its next request for this lease, and returns that request. If `amidResults` is true, simulates that the client keeps receiving results for its other leases meanwhile.
+    /// Advances the time until the client sends its next request for this lease, and returns that request. If
+    /// `amidResults` is true, simulates that the client keeps receiving results for its other leases meanwhile.
     fileprivate mutating func nextAttempt(amidResults: Bool = false) throws -> Attempt {
         while true {
             let now = try #require(self.deadline)

@@ -13,7 +13,8 @@ private struct SearchRun {
 
     var search: ControllerSearch
     var controller: (_ address: String, _ now: Int) -> Controller
-    /// Simulates a DNS look-up that begins at `now`. Returns when the look-up ends, and whether it finds a new IP address.
+    /// Simulates a DNS look-up that begins at `now`. Returns when the look-up ends, and whether it finds a new IP
+    /// address.
     var nameServer: (_ dial: ControllerSearch.Dial, _ now: Int) -> (end: Int, isNew: Bool) = { _, now in (now, false) }
     var isShared = false
     private(set) var now = 0
@@ -68,7 +69,8 @@ private struct SearchRun {
         }
     }
 
-    /// Runs the search until it has a connection, and returns the controller's address. Returns nil if the search gives up.
+    /// Runs the search until it has a connection, and returns the controller's address. Returns nil if the search gives
+    /// up.
     @discardableResult
     mutating func connect() -> String? {
         self.hasGivenUp = false

@@ -131,7 +131,8 @@ struct LeaseClientTests {
         let chosen = try #require(sent().first ?? nil)
         let bounds: [ClosedRange<Int64>] = [1_065_000...1_125_000, 2_065_000...2_125_000]
         #expect(bounds.contains { $0.contains(chosen) })
-        // A later call with the same operation id must send the same time limit, `not-after-ms`. A call with a new id gets a new time limit.
+        // A later call with the same operation id must send the same time limit, `not-after-ms`. A call with a new id
+        // gets a new time limit.
         _ = try await client.claim("db", holder: "a", for: .seconds(30), operation: operation, timeout: .long)
         #expect(Set(sent()) == [chosen])
         _ = try await client.claim("db", holder: "a", for: .seconds(30), timeout: .long)

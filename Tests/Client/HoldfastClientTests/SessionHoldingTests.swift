@@ -16,7 +16,8 @@ final class SessionHoldingTests {
         self.handle(.claim(key, .init(isCandidacy: waiting != .zero, waiting: waiting, now: self.now)))
     }
 
-    /// Advances the time to the next deadline. Answers all requests that are sent then in the same way, and returns these requests.
+    /// Advances the time to the next deadline. Answers all requests that are sent then in the same way, and returns
+    /// these requests.
     @discardableResult
     private func answer(_ answer: Holding.Answer) -> [Holding.Request] {
         self.now = max(self.now, self.holding.deadline ?? .zero)

@@ -7,7 +7,8 @@ import Testing
 
 @Suite struct PluginLoaderTests {
     private static let stamp = PluginStamp(engine: "1.2.3", toolchain: "6.3.1", build: "abcd")
-    /// The C source of a plugin's entry point. The loader's checks of the file accept it, but loading then fails, because it imports a symbol that does not exist.
+    /// The C source of a plugin's entry point. The loader's checks of the file accept it, but loading then fails,
+    /// because it imports a symbol that does not exist.
     private static let entry = """
         extern void *missing(void) __asm__("$s13EnginePlugins7missing");
         void *holdfast_plugin_entry(void) { return missing(); }

@@ -6,7 +6,8 @@ import Testing
 @testable import HoldfastLogStore
 
 @Suite struct LostDataTests {
-    /// The files of an open log as they would be after the process was killed, and the state that the log had acknowledged. The files are keyed by the suffixes of their names.
+    /// The files of an open log as they would be after the process was killed, and the state that the log had
+    /// acknowledged. The files are keyed by the suffixes of their names.
     private struct Image {
         var files: [String: [UInt8]] = [:]
         let state: DurableState
@@ -28,7 +29,8 @@ import Testing
         }
     }
 
-    /// A copy of the log's files after each of several writes. These writes are still in SQLite's write-ahead log, whereas earlier writes are in the database file.
+    /// A copy of the log's files after each of several writes. These writes are still in SQLite's write-ahead log,
+    /// whereas earlier writes are in the database file.
     private var images: [Image] = []
     private var last: Image { self.images[self.images.count - 1] }
 
@@ -89,7 +91,8 @@ import Testing
             var unsynced = Array(try #require(next.files["-wal"]).dropFirst(synced))
             if round % 2 == 0 { unsynced[Int.random(in: unsynced.indices, using: &random)] ^= 255 }
             image.files["-wal"]? += unsynced.prefix(Int.random(in: 0..<2 * unsynced.count, using: &random))
-            // After a power cut, the file that counts the transactions can be out of date, and the slot that was being written can be damaged.
+            // After a power cut, the file that counts the transactions can be out of date, and the slot that was being
+            // written can be damaged.
             image.files[".count"] = self.images[Int.random(in: 0...number, using: &random)].files[".count"]
             image.files[".count"]?[round % 3 * 4_096 + 7] ^= 255
             let isComplete = [image.state, next.state].contains(try image.load())

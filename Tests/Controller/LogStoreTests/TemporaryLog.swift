@@ -47,7 +47,8 @@ final class TemporaryLog: Sendable {
         [UInt8](try Data(contentsOf: URL(filePath: self.path + suffix)))
     }
 
-    /// Replaces the log `name` with the database `bytes`, an empty write-ahead log, and a copy of the original log's `.count` file.
+    /// Replaces the log `name` with the database `bytes`, an empty write-ahead log, and a copy of the original log's
+    /// `.count` file.
     func writeCopy(_ bytes: [UInt8], as name: String) throws {
         try self.write(bytes, as: name)
         try self.write([], as: name + "-wal")

@@ -3,7 +3,8 @@ import HoldfastSimulator
 import Testing
 
 extension NodeTestCluster {
-    /// Asks a node to change the members of the cluster, and asks once more if the node is busy. Returns why the change has failed, or `nil` after a success.
+    /// Asks a node to change the members of the cluster, and asks once more if the node is busy. Returns why the change
+    /// has failed, or `nil` after a success.
     @discardableResult
     fileprivate func change(_ kind: MemberChange.Kind, on id: Int) -> MemberChangeFailure? {
         var failure: MemberChangeFailure?

@@ -94,7 +94,9 @@ import Testing
             }
             entries.append(snapshots)
         }
-        // Each pair says after how many commands the node took its first and its second snapshot. `snapshotDelayPercent` delays only the first snapshot. The node takes the second when the commands since the first snapshot have reached the size of that snapshot.
+        // Each pair says after how many commands the node took its first and its second snapshot.
+        // `snapshotDelayPercent` delays only the first snapshot. The node takes the second when the commands since the
+        // first snapshot have reached the size of that snapshot.
         #expect(entries == [[100, 202], [120, 242], [160, 322]])
     }
 

@@ -108,7 +108,8 @@ final class NodeTestCluster {
         for index in self.controllers.indices { self.perform(self.controllers[index].node.start(now: 0), index) }
     }
 
-    /// Starts the node `id` with the stored state `disk`. Adds a node if the id is new, and otherwise replaces the existing node.
+    /// Starts the node `id` with the stored state `disk`. Adds a node if the id is new, and otherwise replaces the
+    /// existing node.
     func start(_ id: Int, from disk: DurableState = .empty, options change: (inout NodeOptions) -> Void = { _ in })
         throws
     {

@@ -67,7 +67,8 @@ import Testing
         }
         let match = leader.core.lastIndex
         #expect(leader.core.matchIndex(of: ServerID(3)) == match)
-        // libraft ignores a late rejection of the last acknowledged entry as long as the follower keeps responding. So disconnect the follower first, to provoke the bug.
+        // libraft ignores a late rejection of the last acknowledged entry as long as the follower keeps responding. So
+        // disconnect the follower first, to provoke the bug.
         cluster.isolated = [ServerID(3)]
         try cluster.run(for: 300)
         try leader.step(.submit([.command("more")]), now: cluster.now)

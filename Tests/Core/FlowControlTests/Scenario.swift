@@ -3,7 +3,8 @@ import HoldfastLeases
 import HoldfastUtilities
 import Testing
 
-/// Simulates one controller that forwards operations to the leader's queue. Runs the commands below, and describes the effects of each command as text.
+/// Simulates one controller that forwards operations to the leader's queue. Runs the commands below, and describes the
+/// effects of each command as text.
 ///
 /// | Command | Meaning |
 /// | --- | --- |

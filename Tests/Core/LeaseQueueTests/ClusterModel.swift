@@ -14,7 +14,8 @@ struct ClusterModel {
         /// How long clients waited for the results of operations that they sent in this tenth of a second. Contains
         /// only applied operations.
         var waits: [Int] = []
-        /// The lowest number of buckets whose extensions the leader accepted in this tenth of a second. The leader divides all leases into 128 buckets, so 128 means that it accepted all extensions.
+        /// The lowest number of buckets whose extensions the leader accepted in this tenth of a second. The leader
+        /// divides all leases into 128 buckets, so 128 means that it accepted all extensions.
         var admittedBuckets: UInt8 = 128
         /// Whether the leader began or stopped rejecting extensions because of overload in this tenth of a second.
         var sheddingChanged = false

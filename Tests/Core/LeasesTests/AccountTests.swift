@@ -54,7 +54,8 @@ import Testing
                 && scene.state.usage(of: "alice", in: ["model"]).pins == 1
         )
         #expect(scene.state.usage(of: "bob", in: ["model"]) == Usage())
-        // Queuing for the same lease again does not increase the account's usage, and a revoke reduces the usage immediately.
+        // Queuing for the same lease again does not increase the account's usage, and a revoke reduces the usage
+        // immediately.
         scene.apply(.candidate(key("db3"), holder: "alice", milliseconds: 5_000, priority: 0, requestsHandover: false))
         scene.apply(.revoke(key("db0"), holder: "alice", force: false))
         #expect(scene.state.usage(of: "alice", in: ["model"]).leases == 3)

@@ -5,7 +5,8 @@ import Testing
 @Suite struct CountingTests {
     private func counts(_ state: LeaseState) -> [Int] { NamespaceKind.allCases.map { state.heldByNamespace[$0] } }
 
-    /// Counts the leases of each namespace by reading all leases, to check the counters of the state. The counts are in the order of `NamespaceKind`: application-leadership, singular-controller, lease, other.
+    /// Counts the leases of each namespace by reading all leases, to check the counters of the state. The counts are in
+    /// the order of `NamespaceKind`: application-leadership, singular-controller, lease, other.
     private func recounted(_ state: LeaseState) -> [Int] {
         var counts = NamespaceCounts()
         for (key, _) in state.allLeases { counts.add(key) }

@@ -1,7 +1,9 @@
 import HoldfastLeases
 import Testing
 
-/// Tests what the leader does if there are too many extensions. First, it extends leases for longer than requested, so that holders need fewer extensions. If that is not enough, it divides the leases into groups, the shedding buckets, and accepts extensions only for some of these.
+/// Tests what the leader does if there are too many extensions. First, it extends leases for longer than requested, so
+/// that holders need fewer extensions. If that is not enough, it divides the leases into groups, the shedding buckets,
+/// and accepts extensions only for some of these.
 @Suite struct ExtensionOverloadTests {
     private func extended(_ key: LeaseKey, by percent: Int, for milliseconds: UInt64 = 10_000) -> OperationResult {
         var scene = Scene()

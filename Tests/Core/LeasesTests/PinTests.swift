@@ -90,7 +90,8 @@ import Testing
         #expect(scene.state.pins(key("db")).count == LeaseLimits.pinsPerKey)
     }
 
-    /// Returns a scene in which the holders y and z have queued for a pinned lease of x, and y has then received the lease at time 0.
+    /// Returns a scene in which the holders y and z have queued for a pinned lease of x, and y has then received the
+    /// lease at time 0.
     private func grantToStandby(version: UInt8) throws -> Scene {
         var scene = Scene()
         scene.version = version

@@ -9,7 +9,8 @@ struct RandomBatches {
     private var sent: [LeaseOperation] = []
     /// Whether some operations are repeated.
     var duplicates = true
-    /// Whether to create misbehaving operations: repeats with a different time limit (`notAfter`) or command than the original, and new operations whose time limit is too far ahead.
+    /// Whether to create misbehaving operations: repeats with a different time limit (`notAfter`) or command than the
+    /// original, and new operations whose time limit is too far ahead.
     var changesRepeats = true
     /// Whether some batches grant extensions for longer than requested, as during an overload.
     var lengthensDurations = false

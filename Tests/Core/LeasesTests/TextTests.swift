@@ -2,7 +2,8 @@ import Testing
 
 @testable import HoldfastLeases
 
-/// Tests the text functions that read eight bytes at a time. The tests try texts of every length, and change the byte at every position.
+/// Tests the text functions that read eight bytes at a time. The tests try texts of every length, and change the byte
+/// at every position.
 @Suite struct TextTests {
     private func texts(ofLength length: Int, with byte: UInt8) -> [String] {
         (0..<length).map { position in

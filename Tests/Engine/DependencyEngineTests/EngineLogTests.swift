@@ -86,10 +86,12 @@ import Testing
         let clock = ManualClock()
         let engine = Engine(logger: self.logger(log, blocker), clock: clock)
         let run = Task { try await engine.run() }
-        // Wait until the engine runs. If it were shut down earlier, it would log nothing, and the log handler would never block.
+        // Wait until the engine runs. If it were shut down earlier, it would log nothing, and the log handler would
+        // never block.
         try await until(engine) { $0.state == .running }
         engine.shutdown()
-        // The engine waits at most 5 seconds for its log handler. The test cannot see when that wait begins, so it keeps advancing the clock.
+        // The engine waits at most 5 seconds for its log handler. The test cannot see when that wait begins, so it
+        // keeps advancing the clock.
         let advancing = Task {
             while !Task.isCancelled {
                 clock.advance(by: .seconds(5))

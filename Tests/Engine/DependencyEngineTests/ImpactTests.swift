@@ -57,7 +57,9 @@ import Testing
     func gap() throws {
         var rig = try self.runningGraph()
         let least = rig.impact(of: "raft")
-        // The gap is the time from the restart of `raft` until all manifolds are ready again. `raft` takes 20 ms to start, then `leader` takes 5 ms, and then `forwarder` takes 5 ms. `clock` starts at the same time as `forwarder` and takes only 2 ms.
+        // The gap is the time from the restart of `raft` until all manifolds are ready again. `raft` takes 20 ms to
+        // start, then `leader` takes 5 ms, and then `forwarder` takes 5 ms. `clock` starts at the same time as
+        // `forwarder` and takes only 2 ms.
         #expect(least.gapInMilliseconds == 30)
         #expect(least.ownGapInMilliseconds == 20)
         #expect(least.isLowerBound)

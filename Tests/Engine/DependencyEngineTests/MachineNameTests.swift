@@ -83,7 +83,8 @@ import Testing
     }
 }
 
-/// Tests that the engine keeps no memory for removed manifolds. A new manifold reuses the index of a removed one, so messages from workers of the old manifold must not reach the new one.
+/// Tests that the engine keeps no memory for removed manifolds. A new manifold reuses the index of a removed one, so
+/// messages from workers of the old manifold must not reach the new one.
 @Suite(.timeLimit(.minutes(1))) struct RemovedNameTests {
     @Test("the memory for names and groups does not grow when a thousand new names are installed and removed")
     func reused() throws {

@@ -3,7 +3,10 @@ import Testing
 
 @testable import DependencyEngine
 
-/// Tests with random graphs and simulated time. `RandomWorld` checks that workers stop in the right order. In total, the tests run for the number of seconds in the environment variable `ENGINE_PROPERTY_SECONDS`, or for 20 seconds if it is not set. Half of the seeds are the same in each run, and the others are random. If `ENGINE_SEED` is set, each test uses only this seed.
+/// Tests with random graphs and simulated time. `RandomWorld` checks that workers stop in the right order. In total,
+/// the tests run for the number of seconds in the environment variable `ENGINE_PROPERTY_SECONDS`, or for 20 seconds if
+/// it is not set. Half of the seeds are the same in each run, and the others are random. If `ENGINE_SEED` is set, each
+/// test uses only this seed.
 @Suite(.serialized, .timeLimit(.minutes(60))) struct PropertyTests {
     /// Calls `body` with one seed after another, for a part of the total time. For example, a `share` of 0.4 is 40 % of
     /// the time.
@@ -43,7 +46,8 @@ import Testing
             var world = try RandomWorld(seed: seed, allowsFatalErrors: true)
             try self.sendRandomRequests(to: &world, steps: Int.random(in: 1...40, using: &world.random))
             if world.outcome == nil { world.send(.shutdown(world.chance(0.8) ? .graceful : .cancelled)) }
-            // Allow a long time, because the shutdown can wait for the time limits of several hanging workers, one after another.
+            // Allow a long time, because the shutdown can wait for the time limits of several hanging workers, one
+            // after another.
             world.run(until: world.now + .seconds(600))
             #expect(world.outcome != nil, "the engine did not end, seed \(seed)")
             #expect(world.machine.isSettled, "seed \(seed)")

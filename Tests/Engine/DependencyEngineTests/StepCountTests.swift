@@ -4,7 +4,9 @@ import Testing
 @testable import DependencyEngine
 
 #if DEBUG
-    /// Checks that the engine's state machine scales, by counting its steps for two numbers of tenants; see `StepCounter`. Each tenant has a database, which needs one shared worker, and two manifolds that need the database.
+    /// Checks that the engine's state machine scales, by counting its steps for two numbers of tenants; see
+    /// `StepCounter`. Each tenant has a database, which needs one shared worker, and two manifolds that need the
+    /// database.
     @Suite struct StepCountTests {
         private struct Tenants {
             var machine = EngineMachine(configuration: EngineConfiguration(seed: 1))

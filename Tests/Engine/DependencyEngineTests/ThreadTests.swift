@@ -38,7 +38,8 @@ import Testing
     func earlyShutdown() async throws {
         for _ in 1...200 {
             let engine = Engine(clock: ManualClock())
-            // Run this task on the worker threads, in parallel with the engine's thread. The engine can then process the shutdown between any two steps of `run`.
+            // Run this task on the worker threads, in parallel with the engine's thread. The engine can then process
+            // the shutdown between any two steps of `run`.
             let run = Task(executorPreference: WorkerThreads.shared) { try await engine.run() }
             try await engine.settled()
             engine.shutdown()

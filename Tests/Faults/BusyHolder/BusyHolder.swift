@@ -15,7 +15,8 @@ import ProcessWorkers
         let duration = Duration.seconds(Scenario.seconds)
         let client = try LeaseClient(.loadFromEnvironment())
         let election = { @Sendable (lease: Lease) in Election(lease, client: client, as: Contender(for: duration)) }
-        // Start the shared event loops now. A worker that runs a program would otherwise start them later, and their file descriptors would look like a leak.
+        // Start the shared event loops now. A worker that runs a program would otherwise start them later, and their
+        // file descriptors would look like a leak.
         let sharedLoops = MultiThreadedEventLoopGroup.singleton
         if !Scenario.load.isEmpty, CommandLine.arguments[1] != "process" {
             for loop in sharedLoops.makeIterator() { loop.execute { sleep(3_600) } }

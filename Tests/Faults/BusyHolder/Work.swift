@@ -22,11 +22,13 @@ func untilStarted() async throws {
     while isStopped { try await Task.sleep(for: pause) }
 }
 
-/// Simulates work under a lease, by repeatedly appending a line to the file `steps`. Ends when the current task is cancelled, or when the file `stop` exists.
+/// Simulates work under a lease, by repeatedly appending a line to the file `steps`. Ends when the current task is
+/// cancelled, or when the file `stop` exists.
 func work(_ lease: String, token: UInt64) async {
     await withDiscardingTaskGroup { group in
         for _ in 0..<(Scenario.load.isEmpty ? 1 : sysconf(Int32(_SC_NPROCESSORS_ONLN))) {
-            // Name the global executor explicitly. With a preference of nil, the task would inherit the executor of the engine's worker.
+            // Name the global executor explicitly. With a preference of nil, the task would inherit the executor of the
+            // engine's worker.
             group.addTask(executorPreference: globalConcurrentExecutor) {
                 while case let start = seconds(), !Task.isCancelled, !isStopped {
                     let line = "\(lease) \(token) \(start)\n"

@@ -17,7 +17,8 @@ import Testing
         let eventLoop = try #require(client?.eventLoop)
         try await client?.close()
         client = nil
-        // The event loop releases finished tasks only at the end of an iteration. Wait for a later iteration, so that no task still refers to the session.
+        // The event loop releases finished tasks only at the end of an iteration. Wait for a later iteration, so that
+        // no task still refers to the session.
         try await eventLoop.flatSubmit { eventLoop.submit {} }.get()
         withExtendedLifetime(agent) { #expect(session == nil) }
     }
@@ -55,7 +56,8 @@ import Testing
         let rejection = await failure { try await session.logIn("user-admin", agent.token) }
         #expect(rejection?.code == "model not found")
         #expect(rejection?.message == #"unknown model: "0000""#)
-        // A controller that cannot reach the leader may not have received a newly created model yet. So the login must fail with `try again`.
+        // A controller that cannot reach the leader may not have received a newly created model yet. So the login must
+        // fail with `try again`.
         agent.setLeases(FakeLeases { $0.failure = LeaseServiceError(Rejection(.tryAgain)) })
         #expect(await failure { try await session.logIn("user-admin", agent.token) }?.code == "try again")
     }

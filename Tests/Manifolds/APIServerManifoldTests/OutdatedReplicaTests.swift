@@ -8,7 +8,8 @@ import Testing
 
 @testable import HoldfastAPIServerManifold
 
-/// A controller rejects some claims based on its own copy (replica) of the lease state. Tests these checks when that copy is out of date.
+/// A controller rejects some claims based on its own copy (replica) of the lease state. Tests these checks when that
+/// copy is out of date.
 @Suite(.timeLimit(.minutes(5))) struct OutdatedReplicaTests {
     /// A claim that the outdated replica would refuse, and that the current one permits.
     enum Refusal: CaseIterable {

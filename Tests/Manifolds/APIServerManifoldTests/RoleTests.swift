@@ -66,7 +66,8 @@ import Testing
         #expect(self.agent.services.accounts.current.accounts(token: token).isEmpty)
     }
 
-    /// For each operation: the API method, the JSON fields of its request, and the lowest role with which the account `user-alice` may call it.
+    /// For each operation: the API method, the JSON fields of its request, and the lowest role with which the account
+    /// `user-alice` may call it.
     private static let operations: [(String, String, String)] =
         ["Claim", "Extend"].flatMap { method in
             [

@@ -89,7 +89,8 @@ import Testing
         query.limit = 1
         let answer = try #require(first.answer(query))
         #expect(second.answer(self.after(answer.cursor))?.changes.map(\.key.name) == ["b"])
-        // The first controller returns all changes up to entry 9. The client then continues on the second controller, which is behind. That controller returns nothing until it has a change after entry 9.
+        // The first controller returns all changes up to entry 9. The client then continues on the second controller,
+        // which is behind. That controller returns nothing until it has a change after entry 9.
         let all = try #require(first.answer(self.after(WatchCursor(index: 1, offset: 0))))
         var behind = second
         #expect(behind.answer(self.after(all.cursor)) == nil)

@@ -120,7 +120,8 @@ import Testing
         #expect(await buffer.next()?.index == 1)
         #expect(handled.withLock { $0.isEmpty })
         let reader = Task { while let entry = await buffer.next(), entry.index > 0 {} }
-        // The buffer calls the direct handler only while the reader of the stream is waiting. So keep appending until the handler was called.
+        // The buffer calls the direct handler only while the reader of the stream is waiting. So keep appending until
+        // the handler was called.
         while handled.withLock({ $0.isEmpty }) {
             buffer.append(Self.entry(2))
             await Task.yield()

@@ -3,7 +3,8 @@ import Testing
 @testable import HoldfastRaftManifold
 
 @Suite struct StabilityTests {
-    /// Simulates a controller that starts at second 100, and that freezes or has a stalled disk in the given seconds. Returns the second from which it is reported as stable again.
+    /// Simulates a controller that starts at second 100, and that freezes or has a stalled disk in the given seconds.
+    /// Returns the second from which it is reported as stable again.
     private func stableFrom(previousStart: Int? = nil, frozen: [Range<Int>] = [], diskStalled: Range<Int> = 0..<0)
         -> Int
     {

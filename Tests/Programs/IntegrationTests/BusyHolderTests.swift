@@ -17,7 +17,8 @@ import Testing
             let token = try await shell.client.check("db0", timeout: .seconds(60)).token
             #expect(try await shell.cluster.terminate(1) == 0)
             try shell.cluster.start(1)
-            // Detect an extension by an increase of the lease's remaining time. After the controller's restart, the program needs a new connection for that.
+            // Detect an extension by an increase of the lease's remaining time. After the controller's restart, the
+            // program needs a new connection for that.
             var shortest = Duration.seconds(60)
             try await eventually("the lease is extended") {
                 let status = try await shell.client.check("db0", timeout: .seconds(60))

@@ -105,7 +105,8 @@ enum Container {
         #expect(hasSucceeded, "\(output.suffix(7_000))", sourceLocation: sourceLocation)
     }
 
-    /// Waits until the process has ended, for up to nine minutes. The longest scripts need two minutes even on an idle machine.
+    /// Waits until the process has ended, for up to nine minutes. The longest scripts need two minutes even on an idle
+    /// machine.
     private static func status(of process: Process) async -> Int32? {
         for _ in 0..<3 { if let status = try? await process.status() { return status } }
         return nil

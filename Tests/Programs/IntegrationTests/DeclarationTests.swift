@@ -3,7 +3,8 @@ import Testing
 @Suite(.serialized, .timeLimit(.minutes(10))) struct DeclarationTests {
     private static let uuid = "11111111-1111-4111-8111-111111111111"
 
-    /// Each row has a command and variants of it. A variant replaces the text `old` with `new`, and `expected` is a pattern for its exit status and output.
+    /// Each row has a command and variants of it. A variant replaces the text `old` with `new`, and `expected` is a
+    /// pattern for its exit status and output.
     private static let table: [(command: String, changes: [(old: String, new: String, expected: String)])] = [
         (
             "holdfastd bootstrap --directory new --controller 1=a:1 --fault-injection --tokens-above 5",

@@ -84,7 +84,8 @@ import Testing
             try await eventually { try self.status(shell)["state"] == "lost" }
             #expect(!processes.contains(where: self.exists))
             if fault == "outage" {
-                // `lease run` has stopped its command. But the cluster expires no leases during an outage, so `lease run` keeps waiting until it can release the lease.
+                // `lease run` has stopped its command. But the cluster expires no leases during an outage, so
+                // `lease run` keeps waiting until it can release the lease.
                 try await shell.waitForOutput("to release the lease db")
                 try shell.cluster.start(1)
             }
@@ -229,7 +230,8 @@ import Testing
             let reader = try await shell.process("asks")
             type("\u{1A}")
             try await shell.waitForOutput("Stopped")
-            // Wait until the program `ask` has stopped too. Before that, it could read input that is meant for the shell.
+            // Wait until the program `ask` has stopped too. Before that, it could read input that is meant for the
+            // shell.
             try await eventually { try await shell.run("grep -q stopped /proc/\(reader)/status") == 0 }
             type("fg\none\ntwo\n")
             try await shell.waitForOutput("one-two")

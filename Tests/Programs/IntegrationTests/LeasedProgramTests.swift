@@ -81,7 +81,8 @@ import Testing
             let (client, directory, leadership) = (
                 shell.client, shell.cluster.directory, Resource<HeldLease>("leadership")
             )
-            // The program takes more than half of the grace period to stop. A Swift worker would be cancelled by then, but a program must get the full period.
+            // The program takes more than half of the grace period to stop. A Swift worker would be cancelled by then,
+            // but a program must get the full period.
             let script = "trap 'sleep 2.7; touch stopped; exit' TERM; ./work $HOLDFAST_TOKEN & wait"
             let engine = try await Engine {
                 Manifold.leadership(leadership) {
@@ -135,7 +136,8 @@ import Testing
         try await Shell.with { shell in
             try shell.addProgram("app", "exec ./work started")
             let healthy = try await shell.client.hold("db")
-            // Record an earlier failure of this holder, as a lease in the namespace `failures`. `lease run` ignores `--priority` until that record expires, after ten seconds.
+            // Record an earlier failure of this holder, as a lease in the namespace `failures`. `lease run` ignores
+            // `--priority` until that record expires, after ten seconds.
             try await shell.expect(
                 "holdfast lease claim preferred:lease:db --namespace failures --holder preferred --value 1 --for 10s"
             )

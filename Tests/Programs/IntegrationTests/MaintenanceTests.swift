@@ -118,7 +118,8 @@ extension TestCluster {
         }
         defer { claims.cancel() }
         try await body()
-        // The client must still find the cluster after `body` has changed it, although the client never reads its configuration file again.
+        // The client must still find the cluster after `body` has changed it, although the client never reads its
+        // configuration file again.
         let last = try await client.hold(Lease("last"), waiting: .seconds(120))
         claims.cancel()
         print("longest time without a grant: \(await claims.value)")

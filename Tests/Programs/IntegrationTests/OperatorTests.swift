@@ -4,7 +4,8 @@ import Testing
 
 /// Tests what the commands, the probes and the metrics tell an operator.
 @Suite(.serialized, .timeLimit(.minutes(10))) struct OperatorTests {
-    /// Returns shell functions for the test scripts. `get ID PATH` requests a path from a controller. `exits STATUS COMMAND` runs a command and expects that exit status.
+    /// Returns shell functions for the test scripts. `get ID PATH` requests a path from a controller.
+    /// `exits STATUS COMMAND` runs a command and expects that exit status.
     private func functions(_ shell: Shell) -> String {
         """
         addresses=('' \(shell.cluster.controllers.map(\.address).joined(separator: " ")))

@@ -1,7 +1,8 @@
 import Foundation
 import Testing
 
-/// Tests plugins on a system that has only the Debian packages and the compiler. The controller runs under its hardened systemd unit.
+/// Tests plugins on a system that has only the Debian packages and the compiler. The controller runs under its hardened
+/// systemd unit.
 @Suite(.serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct PackagedPluginTests {
     private func run(controllers: Int, _ script: String) async throws {
         try await Container.run(

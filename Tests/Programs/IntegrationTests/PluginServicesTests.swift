@@ -111,7 +111,8 @@ import Testing
             var received = lists.makeAsyncIterator()
             #expect(await received.next() == [])
             try await services.leases.withLease("shard-1", holder: "a", for: .seconds(600), waiting: nil) { _ in }
-            // The lease may be free again before the watch reads the list, so a list with the lease may never arrive. Only wait for the final, empty list.
+            // The lease may be free again before the watch reads the list, so a list with the lease may never arrive.
+            // Only wait for the final, empty list.
             while let names = await received.next(), !names.isEmpty {}
             watching.cancel()
             await #expect(throws: CancellationError.self) { try await watching.value }

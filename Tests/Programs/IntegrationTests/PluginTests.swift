@@ -62,7 +62,8 @@ import Testing
             try await cluster.metrics(id).sum(of: "holdfast_lease_count")
         }
 
-        // With an interval of an hour, the plugin counts the leases only once during this test, unless its worker restarts.
+        // With an interval of an hour, the plugin counts the leases only once during this test, unless its worker
+        // restarts.
         try configure(["prefix": "other-", "interval": 3_600])
         for controller in cluster.controllers { try cluster.start(controller.id) }
         let leader = try await cluster.leader()
@@ -207,7 +208,8 @@ struct PluginWorkshop {
 
     /// Builds a plugin that contains its own copy of the engine. The agent must reject such a plugin.
     func buildWithOwnEngine(named name: String) async throws {
-        // The build folder can still contain object files of deleted source files. So read the list of those that were linked into `holdfastd`.
+        // The build folder can still contain object files of deleted source files. So read the list of those that were
+        // linked into `holdfastd`.
         let list = try String(contentsOfFile: "\(Self.build)/holdfastd.product/Objects.LinkFileList", encoding: .utf8)
         let objects = list.split(separator: "\n").filter { $0.contains("/DependencyEngine.build/") }
         try #require(!objects.isEmpty)

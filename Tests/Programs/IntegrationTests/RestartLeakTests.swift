@@ -6,7 +6,8 @@ import HoldfastUtilities
 import ProcessWorkers
 import Testing
 
-/// Tests that restarts do not leak workers. Each time a worker starts, it gets an object to which nothing else refers. If that object outlives the worker, the worker's memory and file descriptors have leaked too.
+/// Tests that restarts do not leak workers. Each time a worker starts, it gets an object to which nothing else refers.
+/// If that object outlives the worker, the worker's memory and file descriptors have leaked too.
 @Suite(.serialized, .timeLimit(.minutes(5))) struct RestartLeakTests {
     enum Kind: CaseIterable { case worker, scoped, job, program, leasedProgram, leadership }
     private enum End: CaseIterable { case bounce, failure, byItself }

@@ -1,6 +1,7 @@
 import Testing
 
-/// Runs services under `lease run` on the hosts `a`, `b` and `c`, which are network namespaces. The services listen on `eth0`, and the hosts reach the controller through `eth1`.
+/// Runs services under `lease run` on the hosts `a`, `b` and `c`, which are network namespaces. The services listen on
+/// `eth0`, and the hosts reach the controller through `eth1`.
 @Suite(.serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct ServiceRecipeTests {
     /// Installs `unit` for all hosts, and runs the script.
     private func run(unit: String, _ script: String) async throws {

@@ -94,7 +94,8 @@ import Testing
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for priority in [1, 3, 0, 2] {
                     group.addTask {
-                        // Use a session of an hour. With a short one, a client would lose its place in the queue for the lease if the machine paused for a few seconds.
+                        // Use a session of an hour. With a short one, a client would lose its place in the queue for
+                        // the lease if the machine paused for a few seconds.
                         try await client.withSession(holder: "same-name", for: .seconds(3_600)) { session in
                             try await session.withLease("db", priority: priority) { held in
                                 #expect(held.token > first.token)

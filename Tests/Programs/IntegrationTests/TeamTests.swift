@@ -198,7 +198,8 @@ import Testing
                 "--save",
                 file
             )
-            // The client of the other model logs in as the administrator, so that it may use the same holder names as the first client.
+            // The client of the other model logs in as the administrator, so that it may use the same holder names as
+            // the first client.
             var other = try ClientConfiguration.load(path: cluster.clientFile)
             other.model = "blue"
             let (red, blue) = try (LeaseClient(.load(path: file)), LeaseClient(other))
@@ -251,7 +252,8 @@ import Testing
         }
         var params: JSONValue = method == "History" ? .object(item) : ["leases": [.object(item)]]
         if method == "List" { params = ["search": pick("", "b", "app/1")] }
-        // Watch for only the first change after `cursor`. That change certainly exists, whereas the latest change may not be visible to watches yet.
+        // Watch for only the first change after `cursor`. That change certainly exists, whereas the latest change may
+        // not be visible to watches yet.
         if method == "Watch" { params = ["after": .string(cursor), "limit": 1] }
         do {
             return try await call(method, params).description.replacing(

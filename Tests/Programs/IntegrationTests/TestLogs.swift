@@ -1,7 +1,8 @@
 import Foundation
 import Testing
 
-/// Keeps the logs of a test's processes in `.build-logs`, under the name of the test. `make test` deletes them if the tests pass.
+/// Keeps the logs of a test's processes in `.build-logs`, under the name of the test. `make test` deletes them if the
+/// tests pass.
 struct TestLogs {
     private let folder: URL
 

@@ -1,6 +1,7 @@
 import HoldfastLeases
 
-/// Checks that after an account's secret token is replaced, the old token stays valid for the requested time, and at most a second longer.
+/// Checks that after an account's secret token is replaced, the old token stays valid for the requested time, and at
+/// most a second longer.
 struct AccountChecker {
     private(set) var version: UInt64 = 0
     /// When the old secret token of each account stops being valid, in milliseconds of global time.
@@ -15,7 +16,8 @@ struct AccountChecker {
         return ended.count
     }
 
-    /// Checks the result of a command that gives an account a new secret token and keeps the old token valid until `end`.
+    /// Checks the result of a command that gives an account a new secret token and keeps the old token valid until
+    /// `end`.
     mutating func rotated(_ name: String, until end: GlobalTime?, basedOn version: UInt64, _ result: OperationResult)
         throws(Violation)
     {

@@ -9,13 +9,16 @@ struct LeaseChecker {
     struct HeldLease {
         var holder: Holder
         var token: FencingToken
-        /// The latest expiry time that was granted to the holder. If the lease belongs to a session, the session's expiry time applies instead.
+        /// The latest expiry time that was granted to the holder. If the lease belongs to a session, the session's
+        /// expiry time applies instead.
         var end: GlobalTime
         var isRevoking = false
-        /// The session to which this lease belongs. A session is itself a lease, and extending it extends all leases in it.
+        /// The session to which this lease belongs. A session is itself a lease, and extending it extends all leases in
+        /// it.
         var session: LeaseKey?
         var priority: UInt8 = 0
-        /// False if the lease was granted to a waiting client that has not claimed or extended it since. Until then, pins do not keep the lease from expiring.
+        /// False if the lease was granted to a waiting client that has not claimed or extended it since. Until then,
+        /// pins do not keep the lease from expiring.
         var isConfirmed = true
     }
 
@@ -48,7 +51,8 @@ struct LeaseChecker {
     /// The value of `LeaseBatch.durationPercent` in the current log entry. Extensions are granted for this percentage
     /// of the requested duration.
     private var durationPercent: UInt64 = 100
-    /// The fencing tokens of leases that were revoked by the holder or by force. These leases can end before their expiry time.
+    /// The fencing tokens of leases that were revoked by the holder or by force. These leases can end before their
+    /// expiry time.
     private var revokedEarly: Set<FencingToken> = []
     /// The `LeaseBatch.version` of the current log entry.
     private var entryVersion: UInt8 = 0
@@ -144,9 +148,11 @@ struct LeaseChecker {
 
     private func end(of lease: HeldLease) -> GlobalTime { lease.session.flatMap { self.held[$0]?.end } ?? lease.end }
 
-    /// Checks and removes the leading `events` that end a lease whose session was revoked. Also checks that each such lease then goes to the right waiting client.
+    /// Checks and removes the leading `events` that end a lease whose session was revoked. Also checks that each such
+    /// lease then goes to the right waiting client.
     ///
-    /// - Parameter isExpiry: whether to accept expired leases too. Leases expire at the beginning of a log entry, before its operations.
+    /// - Parameter isExpiry: whether to accept expired leases too. Leases expire at the beginning of a log entry,
+    ///   before its operations.
     private mutating func takeEnds(
         _ events: inout ArraySlice<LeaseEvent>,
         isExpiry: Bool,
@@ -241,7 +247,8 @@ struct LeaseChecker {
         self.held[key] = lease
     }
 
-    /// Checks that all leases of a session that has ended have ended too, except pinned leases, which continue without a session.
+    /// Checks that all leases of a session that has ended have ended too, except pinned leases, which continue without
+    /// a session.
     private mutating func sessionEnded(_ session: LeaseKey) throws(Violation) {
         self.totals[.sessionEnds] += 1
         for (key, lease) in self.held where lease.session == session {
@@ -394,9 +401,11 @@ struct LeaseChecker {
         }
     }
 
-    /// Throws unless a repeated operation has the same result as the first time. After the operation's deadline `notAfter`, the result can also be `expired` or `forgotten`.
+    /// Throws unless a repeated operation has the same result as the first time. After the operation's deadline
+    /// `notAfter`, the result can also be `expired` or `forgotten`.
     ///
-    /// This does not check whether the operation has changed the state a second time. Other checks do that, for example `compare`.
+    /// This does not check whether the operation has changed the state a second time. Other checks do that, for example
+    /// `compare`.
     private func repeated(
         _ operation: LeaseOperation,
         _ first: OperationResult,
@@ -518,7 +527,8 @@ struct LeaseChecker {
     }
 }
 
-/// Checks that at most one holder acts on each lease at the same time. Clients that claim under the same holder identity count as one holder.
+/// Checks that at most one holder acts on each lease at the same time. Clients that claim under the same holder
+/// identity count as one holder.
 ///
 /// Each client decides with its own clock how long it acts as the holder.
 struct ActiveHolders {
@@ -529,7 +539,8 @@ struct ActiveHolders {
         self.ends[key, default: [:]][holder] = max(end, self.ends[key]?[holder] ?? 0)
     }
 
-    /// Records that `holder` no longer acts on the lease. Called when a client with this name begins to revoke the lease.
+    /// Records that `holder` no longer acts on the lease. Called when a client with this name begins to revoke the
+    /// lease.
     mutating func remove(_ key: LeaseKey, _ holder: Holder) { self.ends[key]?[holder] = nil }
 
     /// Removes the holders of a lease that was revoked early, by its holder or by force.

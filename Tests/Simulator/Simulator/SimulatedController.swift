@@ -13,12 +13,14 @@ final class SimulatedController {
         var operation: LeaseOperation
     }
 
-    /// The outcome of an operation that the simulation must still pass on. A `ReplyReceiver` or the completion handler of a call has received it.
+    /// The outcome of an operation that the simulation must still pass on. A `ReplyReceiver` or the completion handler
+    /// of a call has received it.
     enum Delivery {
         case toOutbox([IndexedOutcome])
         case toFollower(Int, LeaseResponse)
         case toClient(ClientOperation, OperationOutcome)
-        /// The outcome of a read that brings an outdated controller up to date. The controller then checks the client's operation again.
+        /// The outcome of a read that brings an outdated controller up to date. The controller then checks the client's
+        /// operation again.
         case afterRead(ClientOperation, OperationOutcome)
     }
 
@@ -32,7 +34,8 @@ final class SimulatedController {
     var startCount = 0
     /// Whether the controller has lost its disk, or was switched off after its removal. It never starts again.
     var isGone = false
-    /// For each other controller, the index of the last committed entry that it has reported to this controller as stored.
+    /// For each other controller, the index of the last committed entry that it has reported to this controller as
+    /// stored.
     var acknowledged: [ServerID: LogIndex] = [:]
     /// An earlier state of the disk, and the value of `startCount` at that time.
     var diskCopy: (state: DurableState, startCount: Int)?
@@ -92,7 +95,8 @@ struct SimulatedClient {
         var key: LeaseKey
         var until: UInt64
         var token: FencingToken
-        /// The version that the client's session had when the cluster confirmed this lease. The version changes if the session loses a lease. Nil if the lease is not in a session.
+        /// The version that the client's session had when the cluster confirmed this lease. The version changes if the
+        /// session loses a lease. Nil if the lease is not in a session.
         var sessionVersion: UInt64?
     }
 

@@ -175,7 +175,8 @@ extension Simulation {
         }
         controller.isDiskBusy = false
         controller.savingUntil = 0
-        // Notify only about half of the other controllers. In reality, they notice when a process ends, but not when its machine loses power.
+        // Notify only about half of the other controllers. In reality, they notice when a process ends, but not when
+        // its machine loses power.
         for peer in self.controllers where self.random.chance(permille: 500) {
             self.queue.schedule(
                 .node(peer.index, startCount: peer.startCount, .peerStopped(controller.server.id)),

@@ -42,7 +42,8 @@ package struct SimulatedLeaseMachine: ReplicatedStateMachine {
 
 // MARK: Sabotage
 
-/// Adds the deliberate bugs in `Sabotage` that affect the lease state. Every controller has the same bug, so a comparison of the controllers cannot detect it. Only the checks of the guarantees can.
+/// Adds the deliberate bugs in `Sabotage` that affect the lease state. Every controller has the same bug, so a
+/// comparison of the controllers cannot detect it. Only the checks of the guarantees can.
 extension SimulatedLeaseMachine {
     private typealias Applied = (results: [OperationResult], events: [LeaseEvent])
 

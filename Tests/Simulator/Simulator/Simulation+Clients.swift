@@ -70,7 +70,8 @@ extension Simulation {
                 ? .changeAccount(key.name, to: account, version: version)
                 : .rotateToken(key.name, to: account, oldHash: "old", milliseconds: duration, version: version)
         }
-        // Three of the six clients that can have an instance id also use a session, which extends all their leases at once.
+        // Three of the six clients that can have an instance id also use a session, which extends all their leases at
+        // once.
         if index < 3, let instance = client.name.instance {
             let session = LeaseKey(namespace: LeaseNamespace.session, model: key.model, name: instance)
             switch self.random.below(100) {
@@ -130,7 +131,8 @@ extension Simulation {
             self.sleep(index, self.random.pick(20...400))
         case .never:
             self.clients[index].current?.rejections += 1
-            // Half of the clients give up if their first attempt is rejected. This tests that a rejected operation is never applied later.
+            // Half of the clients give up if their first attempt is rejected. This tests that a rejected operation is
+            // never applied later.
             if index % 2 == 1, current.attempts == 1 { return try self.giveUp(index) }
             self.sleep(index, self.random.pick(20...150))
         case .unknown: self.sleep(index, self.random.pick(20...150))
@@ -158,7 +160,8 @@ extension Simulation {
         )
         try self.leases.hold(key, grant, until: client.clock.time(of: until), now: self.now)
         guard key.isSession else { return }
-        // The session was extended, so extend the client's time for each lease in it. Skip leases from another version of the session: a new version means that some lease was lost, so the client must claim its leases again.
+        // The session was extended, so extend the client's time for each lease in it. Skip leases from another version
+        // of the session: a new version means that some lease was lost, so the client must claim its leases again.
         for (position, lease) in self.clients[index].leases.enumerated() where lease.sessionVersion != nil {
             guard lease.sessionVersion == grant.sessionVersion || self.options.sabotage == .ignoreSessionVersion else {
                 continue

@@ -44,7 +44,8 @@ extension Simulation {
         let local = controller.clock.reading(at: self.now)
         guard let actions = controller.node?.handle(event, now: local) else { return }
         if case .received(_, let peer) = event {
-            // Record which committed entries the peer has stored. Also use the peer's own value, which a real controller reports only once a second.
+            // Record which committed entries the peer has stored. Also use the peer's own value, which a real
+            // controller reports only once a second.
             let reported = self.controllers[Int(peer.rawValue) - 1].node?.lastCommitted(storedBy: peer) ?? 0
             let index = max(reported, controller.node?.lastCommitted(storedBy: peer) ?? 0)
             controller.acknowledged[peer] = max(index, controller.acknowledged[peer] ?? 0)
@@ -89,7 +90,8 @@ extension Simulation {
         }
     }
 
-    /// Checks the status of a node after each event. Then adds the status to the hash that identifies the simulation run, and sets the timer of the node.
+    /// Checks the status of a node after each event. Then adds the status to the hash that identifies the simulation
+    /// run, and sets the timer of the node.
     private func checkStatus(_ controller: SimulatedController) throws(Violation) {
         guard let status = controller.node?.status else { return }
         let id = controller.server.id

@@ -3,7 +3,8 @@ import HoldfastFlowControl
 import HoldfastLeases
 import HoldfastUtilities
 
-/// Carries an operation from the controller that a client uses to the leader's queue, and carries the outcome back. In a real controller, the lease manager, the lease transport and the operation hub do this with the same types.
+/// Carries an operation from the controller that a client uses to the leader's queue, and carries the outcome back. In
+/// a real controller, the lease manager, the lease transport and the operation hub do this with the same types.
 extension Simulation {
     var uptime: Uptime { .milliseconds(self.now) }
 
@@ -16,7 +17,8 @@ extension Simulation {
         (controller.deliveries, controller.nextDeadline) = (Locked([]), .max)
     }
 
-    /// Handles a request as the API server does. If the operation's deadline (`notAfter`) seems too far in the future, the controller first catches up with the leader through a linearizable read, and then checks again.
+    /// Handles a request as the API server does. If the operation's deadline (`notAfter`) seems too far in the future,
+    /// the controller first catches up with the leader through a linearizable read, and then checks again.
     func request(_ controller: SimulatedController, _ sent: SimulatedController.ClientOperation) throws(Violation) {
         let needsRead = self.seemsInvalid(sent.operation, to: controller)
         if needsRead {
@@ -40,7 +42,8 @@ extension Simulation {
         try self.add(call, to: controller)
     }
 
-    /// Whether the controller's state is so outdated that the operation's deadline (`notAfter`) seems too far in the future. The simulated clients always choose valid deadlines.
+    /// Whether the controller's state is so outdated that the operation's deadline (`notAfter`) seems too far in the
+    /// future. The simulated clients always choose valid deadlines.
     private func seemsInvalid(_ operation: LeaseOperation, to controller: SimulatedController) -> Bool {
         (controller.node?.machine.state.globalTime).map { operation.notAfter > $0.horizon } ?? false
     }

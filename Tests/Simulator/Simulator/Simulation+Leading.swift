@@ -51,15 +51,20 @@ extension Simulation {
 
     /// Throws if global time is too far behind the leader's clock.
     ///
-    /// Global time advances only with log entries. The leader proposes an entry in each `tickInterval`, unless it still waits for the result of an earlier entry. The allowed lag is the sum of two intervals, half a second, and the time to commit the maximum number of pending entries. The check is skipped during and just after a transfer of the leadership.
+    /// Global time advances only with log entries. The leader proposes an entry in each `tickInterval`, unless it still
+    /// waits for the result of an earlier entry. The allowed lag is the sum of two intervals, half a second, and the
+    /// time to commit the maximum number of pending entries. The check is skipped during and just after a transfer of
+    /// the leadership.
     private func checkLag(_ controller: SimulatedController) throws(Violation) {
-        // Also wait until proposals have stopped failing. A leadership transfer that began while the disks were slow has a long timeout, and can block proposals well after the faults have ended.
+        // Also wait until proposals have stopped failing. A leadership transfer that began while the disks were slow
+        // has a long timeout, and can block proposals well after the faults have ended.
         guard self.now > max(self.healAt + 6_000, controller.lastFailedProposal + 2 * self.tickInterval),
             let clock = controller.proposer.clock, !controller.proposer.isDraining,
             let state = controller.node?.machine.state, self.leader === controller
         else { return }
         let lag = state.globalTime.milliseconds(until: clock.globalTime(at: self.reading(controller)))
-        // If Raft sends only a few entries at a time, the leader needs additional round trips to commit all pending entries.
+        // If Raft sends only a few entries at a time, the leader needs additional round trips to commit all pending
+        // entries.
         let commits = 10 + Pipeline.mostEntries / self.nodeOptions.core.inFlightEntries
         let slowCommits = UInt64(commits) * self.options.slowness.commitTime
         guard lag <= 2 * self.tickInterval + 500 + slowCommits else {
@@ -75,7 +80,8 @@ extension Simulation {
     private func propose(_ proposal: Proposer.Proposal?, _ controller: SimulatedController) throws(Violation) {
         guard var proposal else { return }
         proposal.batch.durationPercent = max(proposal.batch.durationPercent, self.faults.durationPercent)
-        // A leader that runs the older release writes the older entry format, unless a command in the entry needs the newer format.
+        // A leader that runs the older release writes the older entry format, unless a command in the entry needs the
+        // newer format.
         proposal.batch.version = max(proposal.batch.oldestVersion, self.entryVersion(of: controller))
         switch self.options.sabotage {
         case .failingProposals where self.now > self.healAt: return self.failed(proposal.tag, .draining, controller)
@@ -89,7 +95,8 @@ extension Simulation {
     /// Whether the cluster has controllers of two successive releases. This is true in half of the runs.
     var mixesReleases: Bool { self.options.seed.isMultiple(of: 2) }
 
-    /// The format version of the log entries that a controller writes as the leader. If the run mixes releases, every second restart upgrades or downgrades the controller.
+    /// The format version of the log entries that a controller writes as the leader. If the run mixes releases, every
+    /// second restart upgrades or downgrades the controller.
     func entryVersion(of controller: SimulatedController) -> UInt8 {
         guard self.mixesReleases else { return FormatVersion.logEntry }
         let versions = FormatVersion.readableLogEntries

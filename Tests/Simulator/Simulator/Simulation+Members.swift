@@ -2,7 +2,8 @@ import HoldfastConsensus
 import HoldfastLeases
 import HoldfastUtilities
 
-/// A simulated operator, who adds and removes controllers while the other faults happen. The operator also takes backups, and restores old copies of disks.
+/// A simulated operator, who adds and removes controllers while the other faults happen. The operator also takes
+/// backups, and restores old copies of disks.
 extension Simulation {
     /// Returns the index of a random member.
     func randomMember() -> Int { Int(self.random.choose(self.members.servers).id.rawValue) - 1 }
@@ -16,7 +17,8 @@ extension Simulation {
         if hasFaults, self.random.chance(permille: 50) {
             try self.checkBackup(of: self.controllers[self.randomMember()])
         }
-        // An old leader may not have noticed the new one yet. Send the request to any controller that considers itself the leader.
+        // An old leader may not have noticed the new one yet. Send the request to any controller that considers itself
+        // the leader.
         let leaders = self.controllers.filter { $0.node?.status.role == .leader }
         guard !leaders.isEmpty else { return }
         let kind: MemberChange.Kind
@@ -39,7 +41,8 @@ extension Simulation {
     /// ever.
     private func loseDisk() throws(Violation) {
         let running = self.controllers.filter { !$0.isGone && self.members[$0.server.id] != nil }
-        // Do nothing while the members are changing, because some controllers then need a majority of the old members, and others a majority of the new members.
+        // Do nothing while the members are changing, because some controllers then need a majority of the old members,
+        // and others a majority of the new members.
         guard self.members.voters.count >= 3, running.count == self.members.servers.count,
             running.allSatisfy({ $0.node?.configuration == self.members })
         else { return }
@@ -47,7 +50,10 @@ extension Simulation {
         try self.crash(controller)
         if self.random.chance(permille: 300) { return self.damageLog(of: controller) }
         self.report.totals[.lostDisks] += 1
-        // Restore the old copy of the disk only if it is still up to date, and otherwise treat the disk as lost. If the controller has restarted or acknowledged a committed entry since the copy was made, the other controllers would reject the copy. If the copy lacks only a vote or an uncommitted entry, Holdfast's guarantees do not apply.
+        // Restore the old copy of the disk only if it is still up to date, and otherwise treat the disk as lost. If the
+        // controller has restarted or acknowledged a committed entry since the copy was made, the other controllers
+        // would reject the copy. If the copy lacks only a vote or an uncommitted entry, Holdfast's guarantees do not
+        // apply.
         let disk = controller.disk.durable
         guard let (copy, startCount) = controller.diskCopy, startCount == controller.startCount,
             !self.isOutdated(copy, of: controller), (copy.term, copy.votedFor) == (disk.term, disk.votedFor),
@@ -74,7 +80,8 @@ extension Simulation {
         return self.controllers.contains { $0.acknowledged[controller.server.id] ?? 0 > last }
     }
 
-    /// Applies a change of the members. Starts the controllers that were added. Switches off half of the removed controllers, and leaves the rest running, so that their messages can disturb the cluster.
+    /// Applies a change of the members. Starts the controllers that were added. Switches off half of the removed
+    /// controllers, and leaves the rest running, so that their messages can disturb the cluster.
     func followMembers(_ controller: SimulatedController) throws(Violation) {
         guard let index = controller.node?.status.appliedIndex, index > self.membersIndex,
             let members = controller.node?.appliedConfiguration
@@ -101,7 +108,8 @@ extension Simulation {
         }
     }
 
-    /// Restores a backup of a controller's state, and checks the result. Each lease must keep its holder, but get a new fencing token.
+    /// Restores a backup of a controller's state, and checks the result. Each lease must keep its holder, but get a new
+    /// fencing token.
     private func checkBackup(of controller: SimulatedController) throws(Violation) {
         guard let data = controller.node?.machine.encodedSnapshot(), let backup = try? LeaseState(decoding: data) else {
             return

@@ -10,7 +10,8 @@ extension Simulation {
         let to = Int(peer.rawValue) - 1
         var isSnapshot = false
         if case .installSnapshot = message { isSnapshot = true }
-        // Drop a message to a controller that does not exist yet. The operator starts a new controller only after its addition is committed.
+        // Drop a message to a controller that does not exist yet. The operator starts a new controller only after its
+        // addition is committed.
         guard to < self.controllers.count else {
             if isSnapshot { self.snapshotEnds(controller, to: to, delivered: false) }
             return

@@ -5,7 +5,8 @@ import HoldfastUtilities
 
 /// A simulated process that holds a lease with the client library.
 ///
-/// It uses the library's `LeaseHolding` and `ControllerSearch`, and uses the lease for exactly as long as they allow. When the process ends, a new one with the same holder name begins.
+/// It uses the library's `LeaseHolding` and `ControllerSearch`, and uses the lease for exactly as long as they allow.
+/// When the process ends, a new one with the same holder name begins.
 final class SimulatedProgram {
     enum Event {
         case timer(number: Int)
@@ -13,16 +14,20 @@ final class SimulatedProgram {
         case input(LeaseHolding.Event)
         case session(SimulatedSession.Event)
         case search(ControllerSearch.Event)
-        /// A program that waits for its lease checks whether its controller still answers. `wait` is the value of `waitNumber` when the check was scheduled.
+        /// A program that waits for its lease checks whether its controller still answers. `wait` is the value of
+        /// `waitNumber` when the check was scheduled.
         case ping(wait: Int)
-        /// The claim for another lease, which shares the queue `claims` with the program's own claim, has been answered.
+        /// The claim for another lease, which shares the queue `claims` with the program's own claim, has been
+        /// answered.
         case otherClaimEnded
     }
 
-    /// Who has queued a claim: `own` for the program's lease, and `other` for any other lease that is claimed through the same client.
+    /// Who has queued a claim: `own` for the program's lease, and `other` for any other lease that is claimed through
+    /// the same client.
     enum Contender { case own, other }
 
-    /// A lease whose duration is longer than a claim may request, so that holders reach the full duration only by extending it.
+    /// A lease whose duration is longer than a claim may request, so that holders reach the full duration only by
+    /// extending it.
     static let longLease = LeaseKey(namespace: "lease", model: "simulated", name: "long-job")
 
     let index: Int
@@ -43,7 +48,8 @@ final class SimulatedProgram {
     var operations: [Int: LeaseOperation] = [:]
     var wait: LeaseHolding.Wait?
     var waitNumber = 0
-    /// The fencing token of the holder that the program has last asked to succeed, and the last virtual time at which the lease still had this token.
+    /// The fencing token of the holder that the program has last asked to succeed, and the last virtual time at which
+    /// the lease still had this token.
     var standbyFor: (token: UInt64, lastSeen: UInt64)?
     var timerNumber = 0
     /// Chooses the controller to which the program connects. The simulated address of each controller is its index.
@@ -58,12 +64,14 @@ final class SimulatedProgram {
     var lostController: Int?
     var frozenUntil: UInt64 = 0
     var isKilled = false
-    /// The numbers of the attempts that ask to be the next holder and have no final answer yet. The cluster may still apply them after the program has withdrawn its claim.
+    /// The numbers of the attempts that ask to be the next holder and have no final answer yet. The cluster may still
+    /// apply them after the program has withdrawn its claim.
     var openStandbyClaims: Set<Int> = []
     var hasSeenGrant = false
     /// When the program was cancelled or killed, or when it lost the lease.
     var endedAt: UInt64?
-    /// The lease that the program currently uses: its fencing token, when the program sent the latest successful request, and until when the program may use the lease. Both times are virtual.
+    /// The lease that the program currently uses: its fencing token, when the program sent the latest successful
+    /// request, and until when the program may use the lease. Both times are virtual.
     var tenure: (token: UInt64, requestedAt: UInt64, safeUntil: UInt64)?
 
     init(
@@ -103,10 +111,13 @@ final class SimulatedProgram {
 }
 
 extension Simulation {
-    /// The virtual time by which the cluster has recovered from its faults. The simulated programs still have faults of their own after this time.
+    /// The virtual time by which the cluster has recovered from its faults. The simulated programs still have faults of
+    /// their own after this time.
     var healthyAt: UInt64 { self.healAt + 5_000 }
 
-    /// The deadline (`notAfter`) for a new operation of a program. It is based on the cluster's newest global time, which the program could have received from any controller. The program's current controller can be far behind that time.
+    /// The deadline (`notAfter`) for a new operation of a program. It is based on the cluster's newest global time,
+    /// which the program could have received from any controller. The program's current controller can be far behind
+    /// that time.
     var timeLimitOfPrograms: GlobalTime { max(self.leases.globalTime, .startOfTests).advanced(byMilliseconds: 10_000) }
 
     func startPrograms() {
@@ -199,7 +210,8 @@ extension Simulation {
         }
     }
 
-    /// Makes a program that waits for its lease switch to another controller, if its current controller does not answer or cannot serve requests.
+    /// Makes a program that waits for its lease switch to another controller, if its current controller does not answer
+    /// or cannot serve requests.
     private func ping(_ program: SimulatedProgram) {
         if let dial = program.search.current, let index = program.controller,
             index == program.lostController || self.controllers[index].node?.health.canServe != true
@@ -245,7 +257,8 @@ extension Simulation {
                 program.waitNumber += 1
                 self.schedulePing(program)
             case .hold(let token, let safeUntil, let version):
-                // The time for which the program may use the lease counts from its request. So if the program is frozen before the answer arrives, it loses that time too.
+                // The time for which the program may use the lease counts from its request. So if the program is frozen
+                // before the answer arrives, it loses that time too.
                 let requestedAt =
                     if case .answered(let attempt, _) = event { program.virtualTime(attempt.sent) } else { self.now }
                 try self.use(token, requestedAt: requestedAt, until: program.virtualTime(safeUntil), program)
@@ -371,7 +384,8 @@ extension Simulation {
 
     // MARK: Checks
 
-    /// Records that a program uses its lease. Throws if another program uses the lease too, or if the fencing token was used before.
+    /// Records that a program uses its lease. Throws if another program uses the lease too, or if the fencing token was
+    /// used before.
     private func use(_ token: UInt64, requestedAt: UInt64, until safeUntil: UInt64, _ program: SimulatedProgram)
         throws(Violation)
     {
@@ -389,7 +403,8 @@ extension Simulation {
         }
     }
 
-    /// Called when a program loses its lease. Throws unless there is a valid reason: the lease is short, the program was frozen, or the cluster had faults.
+    /// Called when a program loses its lease. Throws unless there is a valid reason: the lease is short, the program
+    /// was frozen, or the cluster had faults.
     private func checkLoss(_ program: SimulatedProgram) throws(Violation) {
         guard let tenure = program.tenure, program.terms.duration >= .seconds(5),
             tenure.requestedAt > max(self.healthyAt, program.frozenUntil)
@@ -405,7 +420,8 @@ extension Simulation {
         throw Violation("\(program.holder) still waits for a tenure that ended \(self.now - end) ms ago")
     }
 
-    /// Call this when a controller has applied a log entry. Answers the programs that wait at this controller for their lease to change, and checks all programs.
+    /// Call this when a controller has applied a log entry. Answers the programs that wait at this controller for their
+    /// lease to change, and checks all programs.
     func updatePrograms(_ controller: SimulatedController) throws(Violation) {
         guard self.now < self.quietAt else { return }
         if controller.lastApplied == self.lastCommand { try self.updateSessions(controller) }
@@ -439,11 +455,14 @@ extension Simulation {
             let token = controller.node?.machine.state.lease(program.key)?.token.rawValue
             if token == program.standbyFor?.token { program.standbyFor?.lastSeen = self.now }
             try self.checkStandby(program)
-            // Check that the lease of a program that has ended becomes free in time. A killed program cannot revoke its lease, so allow for the whole duration if the program has requested it. During an overload, the cluster can have granted four times that duration.
+            // Check that the lease of a program that has ended becomes free in time. A killed program cannot revoke its
+            // lease, so allow for the whole duration if the program has requested it. During an overload, the cluster
+            // can have granted four times that duration.
             guard let endedAt = program.endedAt else { continue }
             let granted = UInt64(program.terms.duration.wholeMilliseconds) * 4
             let allowed = 5_000 + (program.isKilled && program.holding.hasRequestedLongGrant ? granted : 0)
-            // If a waiting program has ended without withdrawing its claim, it still gets the lease after the previous holder. So the allowed time begins no earlier than the end of that holder's lease.
+            // If a waiting program has ended without withdrawing its claim, it still gets the lease after the previous
+            // holder. So the allowed time begins no earlier than the end of that holder's lease.
             guard self.now > max(endedAt, self.healthyAt, program.standbyFor?.lastSeen ?? 0) + allowed,
                 controller.node?.machine.state.lease(program.key)?.holder == program.holder
             else { continue }

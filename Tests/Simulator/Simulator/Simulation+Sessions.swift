@@ -3,7 +3,8 @@ import HoldfastHolding
 import HoldfastLeases
 import HoldfastUtilities
 
-/// The leases in the session of a `SimulatedProgram`. A session is a lease that keeps other leases alive. The program claims and releases these other leases at random.
+/// The leases in the session of a `SimulatedProgram`. A session is a lease that keeps other leases alive. The program
+/// claims and releases these other leases at random.
 final class SimulatedSession {
     typealias Holding = SessionHolding<LeaseKey>
 
@@ -21,7 +22,8 @@ final class SimulatedSession {
     var holding: Holding
     var timerNumber = 0
     var unanswered: [Int: Holding.Attempt] = [:]
-    /// The requests that check whether the program still holds a lease. Like linearizable reads, they are answered after the next log entry.
+    /// The requests that check whether the program still holds a lease. Like linearizable reads, they are answered
+    /// after the next log entry.
     var reads: [Holding.Attempt] = []
     var latestOperations: [LeaseKey: LeaseOperation] = [:]
     /// The leases that the program is claiming. The value is true if the program is willing to wait for the lease.
@@ -121,7 +123,8 @@ extension Simulation {
         guard self.controllers[controller].isUp else {
             return answer(.failed("unreachable", mayBeApplied: false), at: self.arrival())
         }
-        // Sometimes simulate a broken connection. The client then gets no answer, and the operation can still arrive much later.
+        // Sometimes simulate a broken connection. The client then gets no answer, and the operation can still arrive
+        // much later.
         let isBroken = self.now < self.healAt && self.random.chance(permille: 100)
         answer(.failed("no answer"), at: self.now + (isBroken ? 1 : UInt64(attempt.timeout.wholeMilliseconds)))
         let command: LeaseCommand
@@ -155,7 +158,8 @@ extension Simulation {
         )
     }
 
-    /// Call this when a controller has applied the newest log entry. Answers the sessions' pending reads and their waits for leases, and checks the sessions.
+    /// Call this when a controller has applied the newest log entry. Answers the sessions' pending reads and their
+    /// waits for leases, and checks the sessions.
     func updateSessions(_ controller: SimulatedController) throws(Violation) {
         for program in self.programs where program.endedAt == nil {
             guard let session = program.session else { continue }

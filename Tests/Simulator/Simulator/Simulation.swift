@@ -76,7 +76,8 @@ package final class Simulation {
     var queue = EventQueue<Event>()
     var controllers: [SimulatedController] = []
     var clients: [SimulatedClient] = []
-    /// All simulated programs, including those that have ended. In operations, their client indexes follow those of `clients`.
+    /// All simulated programs, including those that have ended. In operations, their client indexes follow those of
+    /// `clients`.
     var programs: [SimulatedProgram] = []
     /// The largest fencing token that a program has used for each lease.
     var usedTokens: [LeaseKey: UInt64] = [:]
@@ -130,7 +131,8 @@ package final class Simulation {
         limits.claims = random.choose([4, 16, 8_192])
         limits.storedResults = random.choose([1_000, limits.storedResults])
         self.limits = limits
-        // If the cluster is always slow, avoid the smallest limit. With only one operation in each entry, the cluster could not keep up with its clients.
+        // If the cluster is always slow, avoid the smallest limit. With only one operation in each entry, the cluster
+        // could not keep up with its clients.
         self.byteLimit = random.choose(options.slowness.commitTime > 0 ? [512, 1 << 20] : [128, 512, 1 << 20])
         self.tickInterval = 200 + UInt64(random.below(800))
         self.endAt = UInt64(options.virtualSeconds) * 1000
@@ -157,7 +159,8 @@ package final class Simulation {
                 )
             )
         }
-        // Several clients share each holder name. In half of the runs, six clients also have their own instance id, which makes them separate holders.
+        // Several clients share each holder name. In half of the runs, six clients also have their own instance id,
+        // which makes them separate holders.
         let instances = self.random.choose([0, 6])
         for index in 0..<10 {
             let name = Holder("client-\(index % 3)", instance: index < instances ? "\(index)" : nil)

@@ -17,7 +17,8 @@ package struct SimulationOptions: Sendable {
     package var runsPrograms: Bool
     /// Whether an operator adds and removes controllers, and replaces those that lose their disks.
     package var changesMembers = false
-    /// The extra disk and network delays with which the run begins. If `isCalm` is true, they last until the clients stop.
+    /// The extra disk and network delays with which the run begins. If `isCalm` is true, they last until the clients
+    /// stop.
     package var slowness = Slowness()
 
     package init(
@@ -52,7 +53,8 @@ package enum Sabotage: String, CaseIterable, Sendable {
     /// Clients count the duration of a lease from the time at which the reply arrives. Correct clients count it from
     /// the time at which they first sent the request.
     case carelessHolder = "careless-holder"
-    /// Clients ignore a new version of their session, which signals that the session has lost a lease. So they keep using leases that they no longer hold.
+    /// Clients ignore a new version of their session, which signals that the session has lost a lease. So they keep
+    /// using leases that they no longer hold.
     case ignoreSessionVersion = "ignore-session-version"
     /// The lease state does not store the results of operations. So if a client repeats an operation, the operation is
     /// applied again.
@@ -72,11 +74,13 @@ package enum Sabotage: String, CaseIterable, Sendable {
     case laggingClock = "lagging-clock"
     /// When the random faults have ended, leaders reject all proposals, as they do during a transfer.
     case failingProposals = "failing-proposals"
-    /// Programs claim without an instance id, so a restarted program takes over the lease and the fencing token of its predecessor with the same name.
+    /// Programs claim without an instance id, so a restarted program takes over the lease and the fencing token of its
+    /// predecessor with the same name.
     case omitInstance = "omit-instance"
     /// Cancelled programs do not release their leases.
     case forgetRelease = "forget-release"
-    /// The first claim of a long lease asks for the whole duration. Correct programs claim a short time first, and then extend the lease.
+    /// The first claim of a long lease asks for the whole duration. Correct programs claim a short time first, and then
+    /// extend the lease.
     case claimWholeDuration = "claim-whole-duration"
     /// Programs keep using a controller that does not answer.
     case keepController = "keep-controller"
@@ -86,7 +90,8 @@ package enum Sabotage: String, CaseIterable, Sendable {
     case omitResolves = "omit-resolves"
     /// When the version of a session changes, the program does not check which of its leases it still holds.
     case omitConfirmations = "omit-confirmations"
-    /// An outdated controller rejects an operation's deadline (`notAfter`) as too far in the future, without first catching up with the leader.
+    /// An outdated controller rejects an operation's deadline (`notAfter`) as too far in the future, without first
+    /// catching up with the leader.
     case trustReplica = "trust-replica"
 }
 

@@ -10,7 +10,8 @@ import Testing
 @Suite(.timeLimit(.minutes(5))) struct ProgramDeclarationTests {
     private static let valid = #"{"command": ["sleep", "999"], "needs": ["port"]}"#
 
-    /// Runs the valid plugin `job`. Then replaces its declaration with `text`, or deletes its file if `text` is nil, and reloads. Returns how often `job` was started, and the reasons why plugins were rejected.
+    /// Runs the valid plugin `job`. Then replaces its declaration with `text`, or deletes its file if `text` is nil,
+    /// and reloads. Returns how often `job` was started, and the reasons why plugins were rejected.
     private func reload(with text: String?) async throws -> (generation: Int?, rejections: [String]) {
         let directory = FileManager.default.temporaryDirectory.appending(path: "\(UUID())").path
         mkdir(directory, 0o700)

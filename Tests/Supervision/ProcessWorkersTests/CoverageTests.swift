@@ -58,7 +58,8 @@ private final class FakePermit: Permit {
         throw CancellationError()
     }
 
-    /// Returns `program`, set up to run under this permit. The permit is granted only once, so a restart of the program keeps waiting for it.
+    /// Returns `program`, set up to run under this permit. The permit is granted only once, so a restart of the program
+    /// keeps waiting for it.
     func held(by program: Program = Program("sleep", ["999"])) -> Program {
         var program = program
         program.acquirePermit = { _ in
@@ -153,7 +154,8 @@ private final class FakePermit: Permit {
             self.holding
             Manifold.process(self.middle) { permits[1].held() }
             Manifold.process(slow, needs: self.holder, self.middle) { _, _ in Program("sleep", ["999"]) }
-            // This worker is slow to stop. It needs the program `slow`, so the engine does not ask that program to stop in the meantime.
+            // This worker is slow to stop. It needs the program `slow`, so the engine does not ask that program to stop
+            // in the meantime.
             Manifold("last", needs: slow) { _ in Self.slow(until: end) }.stopping(graceful: .seconds(3_600))
         }
         try await withEngine(graph) { engine in

@@ -190,7 +190,8 @@ struct HTTPServerTests {
                 _ = try await client.call(facade: "F", version: 1, method: "Extend")
                 #expect(handler.waits.withLock { $0.count } == 5 * round)
                 for reply in handler.waits.withLock({ $0 }) { reply.succeed() }
-                // This response arrives after the responses to the `Wait` calls, so those calls have ended before the next round.
+                // This response arrives after the responses to the `Wait` calls, so those calls have ended before the
+                // next round.
                 _ = try await client.call(facade: "F", version: 1, method: "Extend")
             }
         }

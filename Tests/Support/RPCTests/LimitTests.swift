@@ -176,7 +176,8 @@ struct LimitTests {
         let group = BudgetGroup()
         let budgets = (0..<10).map { _ in ClientBudget(bytesPerSecond: 1_000, group: group) }
         for budget in budgets { #expect(budget.charge(100, now: .zero) == .zero) }
-        // All ten budgets are active and share the group's rate. So each now allows 100 instead of 1,000 bytes per second.
+        // All ten budgets are active and share the group's rate. So each now allows 100 instead of 1,000 bytes per
+        // second.
         let delay = budgets[0].charge(1_000, now: .zero)
         #expect(budgets[0].charge(1_000, now: .zero) - delay == .seconds(10))
         #expect(budgets[1].charge(100, now: .zero) == .zero)

@@ -3,7 +3,8 @@ import Testing
 
 @Suite("A window that adapts to the server")
 struct AdaptiveWindowTests {
-    /// Simulates three senders for a minute. Each keeps as many requests in flight as its `AdaptiveWindow` allows. Returns the rate of answers and the longest wait for an answer. Both results ignore the first 20 s.
+    /// Simulates three senders for a minute. Each keeps as many requests in flight as its `AdaptiveWindow` allows.
+    /// Returns the rate of answers and the longest wait for an answer. Both results ignore the first 20 s.
     private func run(perSecond: Int, roundTrip: Duration) -> (rate: Int, slowest: Duration) {
         var windows = Array(repeating: AdaptiveWindow(64...4_096), count: 3)
         var inFlight = [0, 0, 0]

@@ -8,11 +8,13 @@ import HoldfastUtilities
 /// A client that has logged in, and the operations that its role permits. Thread-safe.
 final class APIClient: Sendable {
     let tag: EntityTag
-    /// The account with which the client has logged in. `nil` if the client is another controller, which logs in with its certificate.
+    /// The account with which the client has logged in. `nil` if the client is another controller, which logs in with
+    /// its certificate.
     var account: APIAccount? { self.currentAccount.withLock { $0 } }
     private let currentAccount: Locked<APIAccount?>
     let role: Role
-    /// The calls in progress that wait for leases outside the connection's default model. Each call fails if the client loses access to one of its models.
+    /// The calls in progress that wait for leases outside the connection's default model. Each call fails if the client
+    /// loses access to one of its models.
     private let waits = Locked<(lastID: Int, all: [Int: (models: Set<String>, reply: RPCReply)])>((0, [:]))
     let models: ModelAccess
     let quota: AccountQuota
@@ -45,7 +47,9 @@ final class APIClient: Sendable {
         self.wantsBriefResults = wantsBriefResults
     }
 
-    /// Returns a number that identifies the program that makes a new call; see `LeaseCall.caller`. A script that runs a command in a loop opens a new connection for each call. To treat such a script as one program, the first call of a connection gets a number that depends only on the account and the IP address.
+    /// Returns a number that identifies the program that makes a new call; see `LeaseCall.caller`. A script that runs a
+    /// command in a loop opens a new connection for each call. To treat such a script as one program, the first call of
+    /// a connection gets a number that depends only on the account and the IP address.
     func nextCaller() -> UInt64 {
         let isFirstCall = self.hasCalled.withLock { !exchange(&$0, with: true) }
         return isFirstCall ? self.quota.id ^ UInt64(truncatingIfNeeded: self.address.hashValue) : self.callerID
@@ -54,7 +58,8 @@ final class APIClient: Sendable {
     /// Stores the new version of the client's account, for example after the account was granted another model.
     func update(_ account: APIAccount) { self.currentAccount.withLock { $0 = account } }
 
-    /// Wraps the reply of a call that waits for leases in `models`. The call fails as soon as the client loses access to one of these models.
+    /// Wraps the reply of a call that waits for leases in `models`. The call fails as soon as the client loses access
+    /// to one of these models.
     func requiringAccess(to models: Set<String>, _ reply: RPCReply) -> RPCReply {
         let id = self.waits.withLock { waits in
             waits.lastID += 1
@@ -77,30 +82,36 @@ final class APIClient: Sendable {
     /// Whether this client owns `name`, which is the name of a holder or of an entity that pins a lease.
     private func owns(_ name: String) -> Bool { Holder.owner(of: name.utf8) == self.tag.name }
 
-    /// Returns the name (the entity) under which this client pins a lease. Unless the client is an administrator, the result includes the client's own name, so that the pin counts against its quota.
+    /// Returns the name (the entity) under which this client pins a lease. Unless the client is an administrator, the
+    /// result includes the client's own name, so that the pin counts against its quota.
     func entity(_ requested: String?) -> String {
         guard let requested else { return self.tag.description }
         return self.role == .admin || self.owns(requested) ? requested : "\(self.tag.name)/\(requested)"
     }
 
-    /// Throws unless the client's role permits all these operations of the `Lease` facade. The check does not read the replicated state, so a rejection is final even if this controller is out of date.
+    /// Throws unless the client's role permits all these operations of the `Lease` facade. The check does not read the
+    /// replicated state, so a rejection is final even if this controller is out of date.
     func checkRole(for operations: [LeaseOperation]) throws(RPCFailure) {
         if self.role != .admin { for operation in operations { try self.checkRole(for: operation) } }
     }
 
-    /// Checks operations of the `Lease` facade against the account's quotas and the owners of the leases, as this controller's replica shows them. Throws if an operation is not permitted. Call `checkRole` first.
+    /// Checks operations of the `Lease` facade against the account's quotas and the owners of the leases, as this
+    /// controller's replica shows them. Throws if an operation is not permitted. Call `checkRole` first.
     ///
     /// - Returns: the leases and pins that are now reserved. The caller must pass them to
     ///   `AccountQuota.endReservation`.
     func authorize(_ operations: [LeaseOperation], raft: (any RaftService)?) throws(RPCFailure) -> Usage {
-        // A lease counts against the quota of the account in its holder's name. So an operator of one team must not use holder names of other accounts.
+        // A lease counts against the quota of the account in its holder's name. So an operator of one team must not use
+        // holder names of other accounts.
         if self.role == .operator, !self.operatesCluster {
             for operation in operations where operation.kind.requestsLease { try self.checkHolder(of: operation) }
         }
         try self.checkRate(of: operations, raft: raft)
         guard operations.contains(where: { $0.kind == .claim || $0.kind == .pin }) else { return .zero }
         guard let raft else {
-            // While Raft is not running, the checks below cannot read the leases. An administrator can skip them, because only the limit for the total size of the state applies to administrators, and the leader checks that limit too.
+            // While Raft is not running, the checks below cannot read the leases. An administrator can skip them,
+            // because only the limit for the total size of the state applies to administrators, and the leader checks
+            // that limit too.
             if self.role == .admin { return .zero }
             throw .tryAgain(Rejection(.tryAgain))
         }
@@ -121,7 +132,8 @@ final class APIClient: Sendable {
         return new
     }
 
-    /// Throws if the account has exceeded the setting `limits.account-bytes-per-second`. Revokes and the extensions that a holder needs to keep its lease are exempt, so this limit never makes a holder lose a lease.
+    /// Throws if the account has exceeded the setting `limits.account-bytes-per-second`. Revokes and the extensions
+    /// that a holder needs to keep its lease are exempt, so this limit never makes a holder lose a lease.
     func checkRate(of operations: [LeaseOperation], raft: (any RaftService)?) throws(RPCFailure) {
         guard let budget = self.quota.operations, let raft else { return }
         let counted = raft.read { state in operations.filter { state.assess($0).rank == .claim } }

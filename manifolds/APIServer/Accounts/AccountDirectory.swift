@@ -45,12 +45,14 @@ final class AccountDirectory: Sendable {
 
     // MARK: Clients
 
-    /// Checks the credentials of a client, and registers the client. Returns `nil` if the credentials are wrong. Throws if there are too many log-ins or connections, or if the account cannot use the model.
+    /// Checks the credentials of a client, and registers the client. Returns `nil` if the credentials are wrong. Throws
+    /// if there are too many log-ins or connections, or if the account cannot use the model.
     ///
     /// - Parameters:
     ///   - controller: the id in the client's certificate, if it has one.
     ///   - name: the model in the path of the connection, if any.
-    ///   - end: ends the client's calls and its connection. Called on any thread, for example if the account token is revoked.
+    ///   - end: ends the client's calls and its connection. Called on any thread, for example if the account token is
+    ///     revoked.
     func logIn(
         _ login: Login,
         as tag: String,
@@ -109,7 +111,9 @@ final class AccountDirectory: Sendable {
         }
     }
 
-    /// Counts a log-in with wrong credentials, and returns the error for the client. Too many failures get a "too many log-ins" error. That limit does not block correct log-ins, because an attacker could otherwise lock out all clients.
+    /// Counts a log-in with wrong credentials, and returns the error for the client. Too many failures get a "too many
+    /// log-ins" error. That limit does not block correct log-ins, because an attacker could otherwise lock out all
+    /// clients.
     ///
     /// - Parameter isCaughtUp: see `APIServices.isCaughtUp`. If it is false, the credentials may be newer than this
     ///   controller's accounts.
@@ -136,7 +140,9 @@ final class AccountDirectory: Sendable {
 
     // MARK: Changes
 
-    /// Replaces the accounts with `table` if it is newer, and disconnects the clients whose log-in would now fail. A client that has only lost access to an additional model stays connected, but its waiting calls in that model fail.
+    /// Replaces the accounts with `table` if it is newer, and disconnects the clients whose log-in would now fail. A
+    /// client that has only lost access to an additional model stays connected, but its waiting calls in that model
+    /// fail.
     ///
     /// - Parameter initial: the accounts in `cluster.json`, or `nil` if they have not changed.
     func update(_ table: AccountTable, initial: [Account]? = nil) {
@@ -166,7 +172,8 @@ final class AccountDirectory: Sendable {
         for client in changed { client.endForbiddenWaits() }
     }
 
-    /// Loads the accounts that `follow` has saved in `file`. After a restart, Raft applies the latest log entries only when there is a leader. Without this file, the controller would accept revoked account tokens until then.
+    /// Loads the accounts that `follow` has saved in `file`. After a restart, Raft applies the latest log entries only
+    /// when there is a leader. Without this file, the controller would accept revoked account tokens until then.
     func load(from file: String) throws {
         guard FileManager.default.fileExists(atPath: file) else { return }
         do {
@@ -180,7 +187,8 @@ final class AccountDirectory: Sendable {
         }
     }
 
-    /// Copies each change of the accounts from the replicated state, and saves the accounts in `file`, until the task is cancelled. Writing the file blocks the thread.
+    /// Copies each change of the accounts from the replicated state, and saves the accounts in `file`, until the task
+    /// is cancelled. Writing the file blocks the thread.
     func follow(_ raft: Deferred<any RaftService>, savingTo file: String?, logger: Logger) async {
         let (changes, continuation) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         let saved = self.current.table.version

@@ -21,7 +21,8 @@ final class AccountQuota: Sendable {
     /// The leases and pins that the account has requested, but that the local replica does not contain yet.
     private struct Reservations {
         var total = Usage()
-        /// The reservations of calls that have finished. Each reservation is removed when the local replica has applied the log entry at `index`, because the replica then counts these leases and pins itself.
+        /// The reservations of calls that have finished. Each reservation is removed when the local replica has applied
+        /// the log entry at `index`, because the replica then counts these leases and pins itself.
         var finished = Deque<(index: UInt64, usage: Usage)>()
     }
 
@@ -46,7 +47,8 @@ final class AccountQuota: Sendable {
         self.connections = ConnectionGroup(id: id, memoryBytes: limits.accountMemoryBytes)
         let hasRate = role != .admin && limits.accountBytesPerSecond > 0
         self.operations = hasRate ? ClientBudget(bytesPerSecond: limits.accountBytesPerSecond) : nil
-        // Round the delays to steps of 50 ms. Delayed reads then resume together, and need only one request to the leader for a read index.
+        // Round the delays to steps of 50 ms. Delayed reads then resume together, and need only one request to the
+        // leader for a read index.
         let scans = ClientBudget(
             bytesPerSecond: limits.accountScanBytesPerSecond,
             group: role == .user ? shared.scans : nil,
@@ -70,7 +72,8 @@ final class AccountQuota: Sendable {
 
     func removeConnection() { if self.role != .admin { self.shared.connections.withLock { $0.add(-1, to: self.id) } } }
 
-    /// Adds `count` to the number of leases and watches that the account waits for. Throws if that would exceed a limit.
+    /// Adds `count` to the number of leases and watches that the account waits for. Throws if that would exceed a
+    /// limit.
     func addWaits(_ count: Int) throws(RPCFailure) {
         let limit = self.limits.accountWaits
         try self.add(
@@ -98,7 +101,8 @@ final class AccountQuota: Sendable {
         }
     }
 
-    /// Counts new leases and pins against the account's quota before they are sent to the leader. Throws if the account would have too many.
+    /// Counts new leases and pins against the account's quota before they are sent to the leader. Throws if the account
+    /// would have too many.
     ///
     /// - Parameter held: what the account holds according to a replica that has applied the log entry at
     ///   `appliedIndex`.
@@ -126,7 +130,8 @@ final class AccountQuota: Sendable {
         }
     }
 
-    /// Releases the quota that `reserve` has set aside for a call. If operations of the call were applied, the release takes effect only when the local replica has applied them too.
+    /// Releases the quota that `reserve` has set aside for a call. If operations of the call were applied, the release
+    /// takes effect only when the local replica has applied them too.
     func endReservation(_ usage: Usage, after outcomes: [OperationOutcome]) {
         guard usage != Usage() else { return }
         let index = outcomes.lazy.compactMap { if case .applied(_, let index) = $0 { index } else { nil } }.max()

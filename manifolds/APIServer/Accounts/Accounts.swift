@@ -8,7 +8,8 @@ struct APIAccount: Sendable, Hashable {
     var name: String
     var role: Role
     var tokenHash: String
-    /// The numbers of the models that the account can use, beginning with its default model. Administrators can use every model.
+    /// The numbers of the models that the account can use, beginning with its default model. Administrators can use
+    /// every model.
     var models: [UInt64] = [0]
     /// The hash of the account's previous token, which can stay valid for a while after it was replaced.
     var oldTokenHash: String?
@@ -26,7 +27,8 @@ struct APIAccount: Sendable, Hashable {
 
 /// All accounts and models of the cluster.
 ///
-/// Each account in the file `cluster.json` is an administrator, unless the replicated table has an entry with the same name. So if all account tokens are lost, an operator can regain access by adding an account to that file.
+/// Each account in the file `cluster.json` is an administrator, unless the replicated table has an entry with the same
+/// name. So if all account tokens are lost, an operator can regain access by adding an account to that file.
 struct Accounts: Sendable {
     private(set) var table = AccountTable()
     let initial: [Account]
@@ -90,7 +92,8 @@ struct Accounts: Sendable {
         for key in [name, model.uuid] { self.modelsByName[key] = model }
     }
 
-    /// The models that an account can use, beginning with its default model. `nil` stands for another controller, which can use every model.
+    /// The models that an account can use, beginning with its default model. `nil` stands for another controller, which
+    /// can use every model.
     func models(of account: APIAccount?) -> [Model] {
         guard let account, account.role != .admin else {
             return self.modelsByNumber.values.sorted { $0.number < $1.number }
@@ -101,12 +104,14 @@ struct Accounts: Sendable {
     /// Finds a model that the account can use, by its name or UUID. Without a name, returns the default model.
     func model(_ name: String?, of account: APIAccount?) -> Model? {
         guard let account, account.role != .admin else { return self.modelsByName[name ?? self.firstModel.name] }
-        // If the default model was removed, do not fall back to another model. The client would not notice that its claims now refer to different leases.
+        // If the default model was removed, do not fall back to another model. The client would not notice that its
+        // claims now refer to different leases.
         guard let name else { return account.models.first.flatMap { self.modelsByNumber[$0] } }
         return self.modelsByName[name].flatMap { account.models.contains($0.number) ? $0 : nil }
     }
 
-    /// Returns the accounts that accept this token. The lookup uses the token's hash, so an attacker cannot learn a valid token by measuring its duration.
+    /// Returns the accounts that accept this token. The lookup uses the token's hash, so an attacker cannot learn a
+    /// valid token by measuring its duration.
     func accounts(token: String) -> [APIAccount] { self.byHash[Account.hash(of: token)] ?? [] }
 
     /// Returns the tag of the account with this token, or `nil` unless exactly one account has it.

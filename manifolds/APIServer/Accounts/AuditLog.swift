@@ -6,7 +6,8 @@ import Logging
 
 /// Logs which client did what. Thread-safe.
 ///
-/// Changes by operators and administrators are always logged. Log-ins, rejected calls and the actions of Juju's agents are rate-limited, so that a client cannot flood the journal with them.
+/// Changes by operators and administrators are always logged. Log-ins, rejected calls and the actions of Juju's agents
+/// are rate-limited, so that a client cannot flood the journal with them.
 final class AuditLog: Sendable {
     enum Event: String, CaseIterable {
         case login
@@ -26,7 +27,8 @@ final class AuditLog: Sendable {
         var account: String?
     }
 
-    /// How many rate-limited events are logged for each kind of event and each account, between two calls of `summarize`.
+    /// How many rate-limited events are logged for each kind of event and each account, between two calls of
+    /// `summarize`.
     static let limit = 20
 
     private let logger: Logger
@@ -53,7 +55,8 @@ final class AuditLog: Sendable {
         )
     }
 
-    /// - Parameter account: the name of an existing account, or `nil`. If a client has sent an unknown name, put that name in `message` instead.
+    /// - Parameter account: the name of an existing account, or `nil`. If a client has sent an unknown name, put that
+    ///   name in `message` instead.
     func record(
         _ event: Event,
         account: String?,

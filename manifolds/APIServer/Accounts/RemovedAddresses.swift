@@ -5,7 +5,10 @@ import HoldfastLeases
 import HoldfastRPC
 import HoldfastResources
 
-// The cluster records the address of each removed controller. Otherwise, that controller would join again as soon as its data is deleted. Each record is stored as a removed account with a reserved name, so that the previous release can still read the state. A record is ignored while a member has its address, so a record that remains after a failed removal does no harm.
+// The cluster records the address of each removed controller. Otherwise, that controller would join again as soon as
+// its data is deleted. Each record is stored as a removed account with a reserved name, so that the previous release
+// can still read the state. A record is ignored while a member has its address, so a record that remains after a failed
+// removal does no harm.
 
 extension FacadeCall {
     /// Adds or deletes the record that keeps a removed controller at `address` from joining the cluster again.
@@ -24,9 +27,12 @@ extension FacadeCall {
 }
 
 extension APIServices {
-    /// Throws if a controller without data asks to join from the address of a controller that an administrator has removed.
+    /// Throws if a controller without data asks to join from the address of a controller that an administrator has
+    /// removed.
     ///
-    /// If the new controller replaces a current member at that address, deletes the record of the removal instead. Otherwise the record would keep the new controller out if the leader crashed between removing the old member and adding the new one.
+    /// If the new controller replaces a current member at that address, deletes the record of the removal instead.
+    /// Otherwise the record would keep the new controller out if the leader crashed between removing the old member and
+    /// adding the new one.
     func prepareAdmission(_ request: Enrolment.Request) async throws(RPCFailure) {
         guard let table = self.raft.current?.read({ $0.accounts }) else { throw .notLeader(nil) }
         let address = request.controller.address
@@ -41,5 +47,6 @@ extension APIServices {
     }
 }
 
-/// Returns the account name under which the removal of a controller at `address` is recorded. The name contains a hash, because an address can be too long for an account name.
+/// Returns the account name under which the removal of a controller at `address` is recorded. The name contains a hash,
+/// because an address can be too long for an account name.
 private func recordName(of address: String) -> String { "\(reservedAccountPrefix)at-\(Account.hash(of: address))" }

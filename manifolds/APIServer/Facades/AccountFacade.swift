@@ -8,7 +8,9 @@ import HoldfastResources
 extension Facade {
     /// `Account` version 1, with which administrators manage accounts.
     ///
-    /// The client, not the server, chooses each new account token. So the client can repeat a call, and has the token even if the response is lost. An administrator who rotates their own token receives no response, because the change closes the connection.
+    /// The client, not the server, chooses each new account token. So the client can repeat a call, and has the token
+    /// even if the response is lost. An administrator who rotates their own token receives no response, because the
+    /// change closes the connection.
     static let account = Facade(
         name: "Account",
         version: 1,
@@ -32,7 +34,8 @@ extension Facade {
                 return try await call.changeAccount("add") { accounts throws(RPCFailure) in
                     let models = try accounts.models(named: request.models ?? [], for: role)
                     let name = role == .agent && models[0].number != 0 ? "\(tag):\(models[0].name)" : tag
-                    // If all models of an existing account were removed, treat the account as new, so that it can be added again.
+                    // If all models of an existing account were removed, treat the account as new, so that it can be
+                    // added again.
                     guard let old = accounts.byName[name], !accounts.models(of: old).isEmpty else {
                         guard let hash else { throw .notValid("\"token\" is required") }
                         return (name, APIAccount(name: name, role: role, tokenHash: hash, models: models.map(\.number)))
@@ -95,7 +98,8 @@ extension FacadeCall {
         return accounts
     }
 
-    /// Sets or removes the account that `change` returns. Calls `change` again if another client has changed the accounts first. So if two administrators try to remove each other at the same time, only one of them succeeds.
+    /// Sets or removes the account that `change` returns. Calls `change` again if another client has changed the
+    /// accounts first. So if two administrators try to remove each other at the same time, only one of them succeeds.
     ///
     /// - Parameter verb: describes the change in the audit log.
     @discardableResult
@@ -124,7 +128,8 @@ extension FacadeCall {
         var response: Response
     }
 
-    /// Applies the change of an account or model that `plan` returns, and sets the field `changed` of the response. Calls `plan` again if another client has changed the accounts or models in the meantime.
+    /// Applies the change of an account or model that `plan` returns, and sets the field `changed` of the response.
+    /// Calls `plan` again if another client has changed the accounts or models in the meantime.
     func changeRecord<Response>(
         _ changed: WritableKeyPath<Response, Bool?>,
         _ plan: (Accounts) throws(RPCFailure) -> RecordChange<Response>
@@ -160,7 +165,8 @@ extension FacadeCall {
 extension Accounts {
     /// Returns the command that gives an account the token with this hash, or nil if there is nothing to change.
     ///
-    /// - Parameter milliseconds: how long the current token stays valid. With `nil`, all previous tokens become invalid immediately.
+    /// - Parameter milliseconds: how long the current token stays valid. With `nil`, all previous tokens become invalid
+    ///   immediately.
     fileprivate func rotation(of account: APIAccount, to hash: String, keepingOldFor milliseconds: UInt64?)
         throws(RPCFailure) -> LeaseCommand?
     {
@@ -176,7 +182,8 @@ extension Accounts {
             )
         }
         guard hash != account.tokenHash else {
-            // The account already has the requested token. A command is needed only if a previous token is still valid, and the caller has not asked to keep it.
+            // The account already has the requested token. A command is needed only if a previous token is still valid,
+            // and the caller has not asked to keep it.
             return hasOldToken && milliseconds == nil ? keepingCurrentToken(for: 0) : nil
         }
         guard let milliseconds else {
@@ -184,7 +191,8 @@ extension Accounts {
             changed.tokenHash = hash
             return self.command(settingAccount: account.name, to: changed)
         }
-        // An account can keep only one previous token. A second rotation would invalidate that token early, and disconnect the clients that still use it.
+        // An account can keep only one previous token. A second rotation would invalidate that token early, and
+        // disconnect the clients that still use it.
         guard !hasOldToken else {
             throw .notValid(
                 "the previous token of \(account.name) is still valid: wait for its end, or repeat the last rotation with the same token. A rotation that keeps no old token ends it at once"
@@ -223,7 +231,8 @@ extension Accounts {
         let prefix = isAgent ? name.contains("/") ? "unit-" : "application-" : "user-"
         let kinds: [EntityTag.Kind] = isAgent ? [.unit, .application] : [.user]
         let tags = [name, prefix + (isAgent ? name.replacing("/", with: "-") : name)].compactMap(EntityTag.init)
-        // Reject a user called `user-a`, because its holder names could be confused with those of the user `a`, whose tag is `user-a`.
+        // Reject a user called `user-a`, because its holder names could be confused with those of the user `a`, whose
+        // tag is `user-a`.
         guard let tag = tags.first(where: { kinds.contains($0.kind) }), !tag.description.hasPrefix("user-user-") else {
             throw .notValid(
                 isAgent

@@ -18,7 +18,8 @@ extension Facade {
 
 /// The log-in request. It is the only request that is accepted from a client that has not logged in.
 struct Login: Sendable {
-    /// The name that the client logs in with, such as `user-alice`. `nil` if the client has sent only a bearer token, so that the server must look up the account.
+    /// The name that the client logs in with, such as `user-alice`. `nil` if the client has sent only a bearer token,
+    /// so that the server must look up the account.
     private(set) var tag: String?
     let token: String
     /// Whether results should omit the fields that only repeat the request.

@@ -5,7 +5,8 @@ import HoldfastLeases
 import HoldfastRPC
 
 extension Facade {
-    /// `Certificates` version 1, with which administrators see and replace the certificates of one controller. `CertificateStore` explains how to replace the cluster's certificate authority.
+    /// `Certificates` version 1, with which administrators see and replace the certificates of one controller.
+    /// `CertificateStore` explains how to replace the cluster's certificate authority.
     static let certificates = Facade(
         name: "Certificates",
         version: 1,
@@ -30,7 +31,8 @@ extension Facade {
             "RemoveAuthorities": .certificates("remove old authorities") { store, _ in
                 try store.removeOtherAuthorities(now: Date())
             },
-            // This method creates a new certificate authority, and returns it without storing it. It never returns an existing private key, so a stolen account token does not reveal one.
+            // This method creates a new certificate authority, and returns it without storing it. It never returns an
+            // existing private key, so a stolen account token does not reveal one.
             "NewAuthority": .task { call async throws(RPCFailure) in
                 guard let new = try? ClusterAuthority(clusterID: call.services.identity.clusterID).pem else {
                     throw RPCFailure(code: "", message: "cannot create a key")
@@ -53,7 +55,8 @@ extension Facade.Method {
         .task { call async throws(RPCFailure) in
             let (fields, identity) = (try Fields(call.parameters, knowing: known), call.services.identity)
             if let action {
-                // Get the latest accounts from the leader first. Otherwise a controller that is cut off from the cluster could accept a revoked account token for this change.
+                // Get the latest accounts from the leader first. Otherwise a controller that is cut off from the
+                // cluster could accept a revoked account token for this change.
                 _ = try await call.currentAccounts()
                 call.services.audit.record(.certificatesRequested, call.client, "requested to \(action)")
             }

@@ -43,7 +43,8 @@ struct Facade: Sendable {
         /// The closure runs in a new task on a `ReadExecutor`. The task is cancelled when the connection closes.
         case task(RPCCallKind = .ordinary, @Sendable (FacadeCall) async throws(RPCFailure) -> RPCResult)
 
-        /// Returns the kind of the call, which determines how the server schedules it. A `Check` of only a few leases counts as an ordinary call.
+        /// Returns the kind of the call, which determines how the server schedules it. A `Check` of only a few leases
+        /// counts as an ordinary call.
         func kind(of request: RPCRequest) -> RPCCallKind {
             switch self {
             case .callback(let isWait, _): isWait ? .wait : .ordinary
@@ -53,7 +54,8 @@ struct Facade: Sendable {
             }
         }
 
-        /// How much a waiting call counts against `APILimits.accountWaits`: one for each lease that it names, or one for a watch.
+        /// How much a waiting call counts against `APILimits.accountWaits`: one for each lease that it names, or one
+        /// for a watch.
         func waitCount(_ parameters: JSONValue) -> Int {
             max((parameters["leases"] ?? parameters["entities"])?.array?.count ?? 1, 1)
         }
@@ -89,7 +91,8 @@ struct FacadeCall: Sendable {
     /// Call this when the client calls `Pinger.Ping`. The connection of an agent is closed if the agent does not ping
     /// regularly.
     let pinged: @Sendable () -> Void
-    /// How long this call has already waited for the local replica to catch up with the leader. `nil` if the call has not waited, so the replica may be out of date.
+    /// How long this call has already waited for the local replica to catch up with the leader. `nil` if the call has
+    /// not waited, so the replica may be out of date.
     var replicaDelay: Duration?
 
     /// The UUID of the connection's model.

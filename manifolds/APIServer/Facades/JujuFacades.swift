@@ -174,7 +174,8 @@ private enum Singular {
         let tag = try fields.requiredText(field, bytes: 1...EntityTag.maximumLength)
         let names = ["model-": call.model, "controller-": call.services.identity.clusterID]
         guard let (_, name) = names.first(where: { tag == $0 + $1 }) else { throw .permissionDenied }
-        // The lease that is named after the cluster is always stored in the first model, so that the clients of all models compete for the same lease.
+        // The lease that is named after the cluster is always stored in the first model, so that the clients of all
+        // models compete for the same lease.
         let model = name == call.model ? call.model : call.services.identity.model
         return LeaseKey(namespace: LeaseNamespace.singularController, model: model, name: name)
     }

@@ -5,7 +5,9 @@ import HoldfastRPCServer
 import HoldfastUtilities
 
 extension Facade {
-    /// The methods that python-libjuju calls in `Controller.connect` and `Model.connect`. Each facade is offered in two versions, for the releases 2.9 and 3.6 of that library. The responses describe every model as having no machines or applications.
+    /// The methods that python-libjuju calls in `Controller.connect` and `Model.connect`. Each facade is offered in two
+    /// versions, for the releases 2.9 and 3.6 of that library. The responses describe every model as having no machines
+    /// or applications.
     static let jujuModel: [Facade] =
         Self.versions(
             "ModelManager",

@@ -79,7 +79,8 @@ extension Facade.Method {
                     command: try command(item, call),
                     token: try item.fields.token()
                 )
-                // Reject an operation whose `notAfter` is too far in the future. If this controller has no global time yet, skip the check. The replicas still check `notAfter` when they apply the operation.
+                // Reject an operation whose `notAfter` is too far in the future. If this controller has no global time
+                // yet, skip the check. The replicas still check `notAfter` when they apply the operation.
                 guard let globalTime, operation.notAfter > globalTime.horizon else { return operation }
                 hasRejectedTimeLimit = true
                 throw .timeLimitTooLate(now: globalTime)
@@ -115,7 +116,9 @@ extension FacadeCall {
                     invalid,
                     globalTime: services.globalTime,
                     lastID: services.currentIdentity.lastID,
-                    // Send the leader's address, so that the client can send later calls directly to the leader. Only client libraries use the address, and only they ask for brief results. Omit it for extensions, which run in the background and need not be fast.
+                    // Send the leader's address, so that the client can send later calls directly to the leader. Only
+                    // client libraries use the address, and only they ask for brief results. Omit it for extensions,
+                    // which run in the background and need not be fast.
                     leader: client.wantsBriefResults && operations.first?.kind != .extend ? services.otherLeader : nil
                 ) {
                     $0.writeOutcome(outcomes[$1], of: operations[$1], isBrief: client.wantsBriefResults)

@@ -143,7 +143,8 @@ enum LeaseReads {
 
     // MARK: History
 
-    /// Returns the latest tenures of one lease, oldest first. A tenure is a period in which one holder held the lease. The dates are in milliseconds since 1970.
+    /// Returns the latest tenures of one lease, oldest first. A tenure is a period in which one holder held the lease.
+    /// The dates are in milliseconds since 1970.
     static func history(_ call: FacadeCall) async throws(RPCFailure) -> RPCResult {
         let item = try LeaseItem(call.parameters, knowing: ["timeout-ms"], models: call.client.models)
         let tokensAbove = call.tokensAbove(in: item.key.model)
@@ -246,7 +247,8 @@ enum LeaseReads {
                         text,
                         item in
                         text.writeMember("{\"lease\":", item.0.key.name)
-                        // Report `free` for every wait that has not timed out, even if the lease is held and only the wait's condition was met. In that case, the field `event` says what happened.
+                        // Report `free` for every wait that has not timed out, even if the lease is held and only the
+                        // wait's condition was met. In that case, the field `event` says what happened.
                         text.writeMember(",\"outcome\":", item.1 == .timedOut ? "held" : "free")
                         if item.1 == .conditionMet {
                             let event = if case .held = item.0.condition { "granted" } else { "changed" }

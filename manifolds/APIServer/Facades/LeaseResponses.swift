@@ -168,7 +168,8 @@ extension JSONWriter {
         if let retry = rejection.retryAfterMilliseconds { self.writeMember(",\"retry-after-ms\":", retry) }
     }
 
-    /// Appends the time after which the holder should extend the lease, which is half of the remaining time. During an overload, leases last longer than requested, so their holders then extend them less often.
+    /// Appends the time after which the holder should extend the lease, which is half of the remaining time. During an
+    /// overload, leases last longer than requested, so their holders then extend them less often.
     @inline(__always)
     private mutating func writeNextRenewal(of grant: borrowing Grant) {
         self.writeMember(",\"next-renewal-in-ms\":", grant.remainingMilliseconds / 2)
@@ -231,7 +232,8 @@ extension JSONWriter {
 }
 
 extension Grant {
-    /// Whether the operation is a claim whose `value` was ignored. A lease keeps the value from its holder's first claim, even if the holder claims it again with another value.
+    /// Whether the operation is a claim whose `value` was ignored. A lease keeps the value from its holder's first
+    /// claim, even if the holder claims it again with another value.
     fileprivate func ignoresValue(of operation: LeaseOperation) -> Bool {
         guard operation.kind == .claim, let claimed = operation.holder else { return false }
         return claimed.text != self.holder.text && claimed.parts.value != nil

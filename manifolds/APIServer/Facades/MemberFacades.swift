@@ -25,13 +25,15 @@ extension Facade {
             .task(API.removeMember) { call, request async throws(RPCFailure) in
                 let id = request.id
                 _ = try await call.currentAccounts()
-                // Record the address before removing the controller. Otherwise, after a crash between the two steps, the removed controller could join again.
+                // Record the address before removing the controller. Otherwise, after a crash between the two steps,
+                // the removed controller could join again.
                 let address = call.services.identity.controllers.first { $0.id == id }?.address
                 if let address { _ = try await call.setRemoved(true, at: address) }
                 try await call.changeMembers("remove controller \(id)") { raft async throws(AdministrationError) in
                     try await raft.remove(id, isConfirmed: request.force == true)
                 }
-                // Record the address again. A new controller that asked to join from this address may have made the leader delete the record in the meantime.
+                // Record the address again. A new controller that asked to join from this address may have made the
+                // leader delete the record in the meantime.
                 if let address { _ = try? await call.setRemoved(true, at: address) }
                 return NoFields()
             },

@@ -7,7 +7,8 @@ import HoldfastRPCServer
 import HoldfastResources
 
 extension Facade {
-    /// `Model` version 1. Users list their models. Administrators add and remove models, and control which accounts can use them. It is safe to repeat any call.
+    /// `Model` version 1. Users list their models. Administrators add and remove models, and control which accounts can
+    /// use them. It is safe to repeat any call.
     static let model = Facade(
         name: "Model",
         version: 1,
@@ -99,7 +100,8 @@ extension FacadeCall {
                         "the model \(model.name) has held or pinned leases: end those that 'holdfast lease list --model \(model.name)' shows"
                 )
             }
-            // Do not remove the default model of an account that also uses other models. That account would lose access to its other models too.
+            // Do not remove the default model of an account that also uses other models. That account would lose access
+            // to its other models too.
             let shared = accounts.byName.values.first {
                 $0.models.first == model.number && accounts.models(of: $0).count > 1
             }

@@ -45,7 +45,8 @@ struct TypedMethod: Sendable {
         for field in object where field.value.string != nil { _ = try fields.text(field.key, bytes: 1...511) }
         let parameters: Parameters
         do { parameters = try JSONValue.object(object).decoded() } catch { throw .notValid(Self.describe(error)) }
-        // The decoder silently ignores unknown fields. To find and reject them, encode the parameters again, and look for fields that have disappeared.
+        // The decoder silently ignores unknown fields. To find and reject them, encode the parameters again, and look
+        // for fields that have disappeared.
         let used = try Self.encode(parameters)
         _ = try Fields(json, knowing: object.keys.filter { used[$0] != nil || fields.raw($0) == nil })
         return parameters

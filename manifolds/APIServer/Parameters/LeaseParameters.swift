@@ -20,7 +20,8 @@ enum LeaseCallLimits {
     static let listBytes = 1 << 20
     /// The size in bytes at which a response to `Watch` is cut off.
     static let watchBytes = 256 << 10
-    /// This many bytes of each response to `Watch` do not count against the account's rate limit for reads. While the account exceeds that limit, responses are cut off at this size.
+    /// This many bytes of each response to `Watch` do not count against the account's rate limit for reads. While the
+    /// account exceeds that limit, responses are cut off at this size.
     static let freeWatchBytes = 2 << 10
     static let defaultListItems: Int64 = 1_000
     /// The largest allowed fencing token, and the largest allowed global time in milliseconds. Some JSON readers do not
@@ -108,7 +109,10 @@ struct LeaseItem: Sendable {
         )
     }
 
-    /// Returns the condition that ends a call of `Wait` even though the lease is not free. With the field `holder`, the wait ends when that holder holds the lease. With `token`, the wait ends when the lease's fencing token, or the version of a session, is larger than this number. With both `token` and `revoking`, the wait also ends when the holder is asked to release the lease.
+    /// Returns the condition that ends a call of `Wait` even though the lease is not free. With the field `holder`, the
+    /// wait ends when that holder holds the lease. With `token`, the wait ends when the lease's fencing token, or the
+    /// version of a session, is larger than this number. With both `token` and `revoking`, the wait also ends when the
+    /// holder is asked to release the lease.
     func waitCondition() throws(RPCFailure) -> WaitCondition {
         let hasHolder = self.fields.raw("holder") != nil || self.fields.raw("instance") != nil
         let orRevoking = try self.fields.flag("revoking") ?? false
@@ -124,7 +128,9 @@ struct LeaseItem: Sendable {
         "holder", "instance", "value", "duration-ms", "session", "priority", "hand-over", "token",
     ]
 
-    /// Returns the claim that this item describes. With the field `session`, the lease has no duration of its own, and ends with the holder's session. With `priority`, the client is queued as a candidate if the lease is held. With both `priority` and the current holder's `token`, the client becomes a standby; see docs/leases/leases.md.
+    /// Returns the claim that this item describes. With the field `session`, the lease has no duration of its own, and
+    /// ends with the holder's session. With `priority`, the client is queued as a candidate if the lease is held. With
+    /// both `priority` and the current holder's `token`, the client becomes a standby; see docs/leases/leases.md.
     func claim() throws(RPCFailure) -> LeaseCommand {
         let isInSession = try self.fields.flag("session") ?? false
         if isInSession, self.fields.raw("duration-ms") != nil {
@@ -209,7 +215,8 @@ extension Fields {
         return name
     }
 
-    /// Returns the name, the instance or the value of a holder from the field `key`. `Holder` joins these parts with control characters. `text` rejects all control characters, so a part cannot contain such a separator.
+    /// Returns the name, the instance or the value of a holder from the field `key`. `Holder` joins these parts with
+    /// control characters. `text` rejects all control characters, so a part cannot contain such a separator.
     func holderPart(_ key: String) throws(RPCFailure) -> String? {
         try self.text(key, bytes: LeaseCallLimits.nameBytes)
     }

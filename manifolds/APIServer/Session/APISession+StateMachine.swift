@@ -5,11 +5,13 @@ package import NIOCore
 package struct SessionLimits: Sendable, Hashable {
     /// A connection without a log-in is closed after this time.
     package var loginTimeout = TimeAmount.seconds(10)
-    /// The connection of a Juju agent (any client except a user) is closed if the client does not call `Pinger.Ping` for this long. Juju uses the same time.
+    /// The connection of a Juju agent (any client except a user) is closed if the client does not call `Pinger.Ping`
+    /// for this long. Juju uses the same time.
     package var pingTimeout = TimeAmount.minutes(3)
     /// The connection is closed after this many failed log-ins.
     package var failedLogins = 10
-    /// If a log-in has wrong credentials, the server waits this long, checks them again, and only then rejects them. The delay slows down guessing, and gives a follower time to receive an account that was just added.
+    /// If a log-in has wrong credentials, the server waits this long, checks them again, and only then rejects them.
+    /// The delay slows down guessing, and gives a follower time to receive an account that was just added.
     package var failedLoginDelay = TimeAmount.milliseconds(500)
 
     package init() {}

@@ -79,7 +79,8 @@ final class APISession: RPCHandler {
             let method = try self.registry.method(request, for: client)
             let named = request.modelNames.filter { $0 != client.models.defaultUUID }
             let models = named.filter { client.models.find($0) != nil }
-            // The call names a model that the client cannot use. Catch up with the leader before rejecting the call, because the client may just have been granted access.
+            // The call names a model that the client cannot use. Catch up with the leader before rejecting the call,
+            // because the client may just have been granted access.
             if models.count < named.count, replicaDelay == nil { throw .needsCurrentReplica }
             let kind = method.kind(of: request)
             var reply = reply
@@ -231,7 +232,9 @@ final class APISession: RPCHandler {
             if case .failure(let error) = result, isSecondCheck || error.isTemporary { throw error }
             guard case .success(let client?) = result else {
                 if isSecondCheck { throw accounts.loginFailed(isCaughtUp: isCaughtUp) }
-                // The account token is valid, but the log-in has failed, perhaps because this controller has not applied a new model or grant yet. So catch up with the leader, and try again. A wrong token causes no request to the leader, only a second check after a delay.
+                // The account token is valid, but the log-in has failed, perhaps because this controller has not
+                // applied a new model or grant yet. So catch up with the leader, and try again. A wrong token causes no
+                // request to the leader, only a second check after a delay.
                 if case .failure = result {
                     return self.services.updateReplica(on: self.connection.eventLoop) { failure in
                         if let failure {
@@ -252,7 +255,8 @@ final class APISession: RPCHandler {
             self.services.audit.record(.login, client, "logged in")
             completion(.success(client))
         } catch {
-            // If no account has this user name, do not log the name. The client may have sent its secret token as the name by mistake.
+            // If no account has this user name, do not log the name. The client may have sent its secret token as the
+            // name by mistake.
             let account = accounts.current.byName[tag]?.name
             let name =
                 account ?? EntityTag(tag).flatMap { $0.isAgent ? $0.description : nil } ?? "an unknown user"
@@ -290,7 +294,8 @@ final class APISession: RPCHandler {
         }
     }
 
-    /// Runs a call in a task, which is cancelled when the connection closes. If the call waits for an event, the task is also cancelled when the server stops.
+    /// Runs a call in a task, which is cancelled when the connection closes. If the call waits for an event, the task
+    /// is also cancelled when the server stops.
     private func run(
         _ answer: @escaping @Sendable (FacadeCall) async throws(RPCFailure) -> RPCResult,
         _ call: FacadeCall,
@@ -331,7 +336,8 @@ final class APISession: RPCHandler {
         self.endCalls()
     }
 
-    /// Closes the connection. Ends all calls without waiting until the connection is closed, because the client can delay that.
+    /// Closes the connection. Ends all calls without waiting until the connection is closed, because the client can
+    /// delay that.
     private func end(_ reason: String) {
         self.connection.close(reason)
         self.endCalls()
@@ -380,7 +386,8 @@ extension RPCRequest {
         return Set(names)
     }
 
-    /// How long this call may wait for the local replica to catch up with the leader. This is at least one second, so that a call with a very short or invalid time-out gets its real error instead of `try again`.
+    /// How long this call may wait for the local replica to catch up with the leader. This is at least one second, so
+    /// that a call with a very short or invalid time-out gets its real error instead of `try again`.
     fileprivate var replicaTimeout: Duration {
         let longest = LeaseCallLimits.defaultTimeoutMilliseconds
         let requested = self.params["timeout-ms"]?.int.flatMap { $0 > 0 ? $0 : nil } ?? longest
@@ -389,7 +396,8 @@ extension RPCRequest {
 }
 
 extension FacadeCall {
-    /// Waits until the account's rate limit allows another large read (scan). Throws if the delay would exceed the call's time-out, or if the task is cancelled.
+    /// Waits until the account's rate limit allows another large read (scan). Throws if the delay would exceed the
+    /// call's time-out, or if the task is cancelled.
     func waitForScanBudget(_ budget: ClientBudget?) async throws(RPCFailure) {
         let delay = budget?.charge(0) ?? .zero
         let isInTime =

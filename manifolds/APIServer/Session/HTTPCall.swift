@@ -6,7 +6,8 @@ import NIOHTTP1
 
 /// A call of a facade's method as a plain HTTP request. docs/leases/openapi.yaml describes these calls.
 struct HTTPCall: Sendable {
-    /// The methods that take a list of items. Over plain HTTP, a request contains only one item, whose fields form the body.
+    /// The methods that take a list of items. Over plain HTTP, a request contains only one item, whose fields form the
+    /// body.
     private static let bulkMethods = ["Claim", "Extend", "Revoke", "Check", "Wait", "Resolve", "Pin", "Unpin"]
     /// The method for each path.
     static let methods = Dictionary(
@@ -20,7 +21,8 @@ struct HTTPCall: Sendable {
     private let isPlainCheck: Bool
 
     init(_ http: HTTPRequest) throws(RPCFailure) {
-        // Reject requests from web pages, which have the header `Origin`. Otherwise a foreign site could act as the user, because the browser adds the user's stored credentials to the site's requests.
+        // Reject requests from web pages, which have the header `Origin`. Otherwise a foreign site could act as the
+        // user, because the browser adds the user's stored credentials to the site's requests.
         guard !http.headers.contains(name: "origin") else {
             throw .permissionDenied("requests from web pages are not accepted")
         }
@@ -51,7 +53,8 @@ struct HTTPCall: Sendable {
         self.isPlainCheck = method == "Check" && ["holder", "instance", "token"].allSatisfy { item[$0] == nil }
     }
 
-    /// Converts the result of the call into an HTTP response. The status reflects the outcome, for example 409 if another client holds the lease.
+    /// Converts the result of the call into an HTTP response. The status reflects the outcome, for example 409 if
+    /// another client holds the lease.
     func response(_ result: Result<RPCResult, RPCFailure>) -> HTTPResponse {
         if case .failure(let failure) = result { return HTTPResponse(failure) }
         if case .success(let answer) = result, !Self.bulkMethods.contains(self.request.method) {

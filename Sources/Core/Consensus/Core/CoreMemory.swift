@@ -6,7 +6,8 @@ internal import HoldfastCRaft
 /// Owns the memory of one Raft server in libraft, and frees it.
 struct CoreHandle: ~Copyable {
     let core: UnsafeMutablePointer<raft>
-    /// An empty C string that is passed to libraft as the sender's address in every message. It must stay valid while libraft handles the message. Messages are routed by id, so the real address is not needed.
+    /// An empty C string that is passed to libraft as the sender's address in every message. It must stay valid while
+    /// libraft handles the message. Messages are routed by id, so the real address is not needed.
     let senderAddress: UnsafeMutablePointer<CChar>
 
     /// Creates a Raft server in libraft, but does not start it yet.

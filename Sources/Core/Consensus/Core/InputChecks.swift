@@ -75,7 +75,8 @@ extension RaftCore {
         }
     }
 
-    /// Whether this cluster's log could contain `configuration` at `index`. Only entry 1 can have the `lastID` 0, and it must equal this controller's entry 1.
+    /// Whether this cluster's log could contain `configuration` at `index`. Only entry 1 can have the `lastID` 0, and
+    /// it must equal this controller's entry 1.
     private func isPlausible(_ configuration: ClusterConfiguration, at index: LogIndex) -> Bool {
         guard (try? configuration.validate()) != nil, (configuration.lastID == 0) == (index == 1) else { return false }
         return index > 1 || self.configurations.items.allSatisfy { $0.index != 1 || $0.configuration == configuration }
@@ -120,7 +121,8 @@ extension DurableState {
         let first = (state.snapshot?.index ?? 0) + 1
         history.append(state.entries.dropFirst(Int(first - state.firstIndex)), at: first)
         let configuration = history.newest.configuration
-        // A new controller may not have received the entry that adds it, so it can be missing from the configuration. Accept that only if its id is larger than the ids of all listed members.
+        // A new controller may not have received the entry that adds it, so it can be missing from the configuration.
+        // Accept that only if its id is larger than the ids of all listed members.
         guard configuration[server] != nil || configuration.servers.allSatisfy({ $0.id < server }) else {
             throw RaftCoreError(
                 .badStart,

@@ -17,9 +17,12 @@ package struct LibraftWorkarounds: OptionSet, Hashable, Sendable {
     /// The network can deliver a rejection after a newer acknowledgement. libraft can then send entries again that the
     /// follower has already acknowledged. Other parts of libraft assume that this never happens.
     package static let staleReject = LibraftWorkarounds(rawValue: 1 << 1)
-    /// Removes entries from a leader's message if this controller's snapshot already contains them. This is safe, because the entries are committed, so the leader cannot have different ones.
+    /// Removes entries from a leader's message if this controller's snapshot already contains them. This is safe,
+    /// because the entries are committed, so the leader cannot have different ones.
     ///
-    /// libraft compares the message with its own log. If this log no longer contains the entries, libraft would reject the message, and also each repetition of it. If the message begins with entry 1, libraft would even append the old entries to the end of the log.
+    /// libraft compares the message with its own log. If this log no longer contains the entries, libraft would reject
+    /// the message, and also each repetition of it. If the message begins with entry 1, libraft would even append the
+    /// old entries to the end of the log.
     package static let compactedPrefix = LibraftWorkarounds(rawValue: 1 << 2)
     /// Sets `lastIndex` to 0 in the reply to a leader of an older term, so that the reply acknowledges no entries.
     ///
@@ -35,11 +38,16 @@ package struct LibraftWorkarounds: OptionSet, Hashable, Sendable {
     package static let lateVotes = LibraftWorkarounds(rawValue: 1 << 4)
     /// When this controller rejects a pre-vote request with an older term, it sends its current term to the candidate.
     ///
-    /// libraft would send the term from the request instead. A candidate with an old term would then never learn the current term, and could not be elected. If that candidate has the longest log, it also refuses to vote for the other controllers. If they need its vote, the cluster would have no leader.
+    /// libraft would send the term from the request instead. A candidate with an old term would then never learn the
+    /// current term, and could not be elected. If that candidate has the longest log, it also refuses to vote for the
+    /// other controllers. If they need its vote, the cluster would have no leader.
     package static let preVoteTerm = LibraftWorkarounds(rawValue: 1 << 5)
     /// Makes a leader handle its heartbeat timer at most once per heartbeat interval.
     ///
-    /// libraft makes the timer fire whenever any follower needs a heartbeat, so it can fire twice within a moment. Each time, libraft sends all unacknowledged entries again to the followers that have not replied since the previous time. Without this limit, followers would often have no time to reply, and the repeated entries would slow down the replication.
+    /// libraft makes the timer fire whenever any follower needs a heartbeat, so it can fire twice within a moment. Each
+    /// time, libraft sends all unacknowledged entries again to the followers that have not replied since the previous
+    /// time. Without this limit, followers would often have no time to reply, and the repeated entries would slow down
+    /// the replication.
     package static let timerClamp = LibraftWorkarounds(rawValue: 1 << 6)
     /// In a cluster with only one controller, begins a new term at each start of that controller.
     ///
@@ -59,7 +67,9 @@ package struct LibraftWorkarounds: OptionSet, Hashable, Sendable {
     package static let changeFirst = LibraftWorkarounds(rawValue: 1 << 9)
     /// Before a follower appends a configuration, tells libraft that the previous configuration is committed.
     ///
-    /// libraft stores only two configurations: the newest one, and the last one that it has seen committed. If a later leader removes the newest one, libraft returns to the other, which could be two changes old. Majorities of configurations that are two changes apart can have no controller in common.
+    /// libraft stores only two configurations: the newest one, and the last one that it has seen committed. If a later
+    /// leader removes the newest one, libraft returns to the other, which could be two changes old. Majorities of
+    /// configurations that are two changes apart can have no controller in common.
     package static let settlePrevious = LibraftWorkarounds(rawValue: 1 << 10)
     /// A leader changes the members only after it has committed an entry of its own term.
     ///
@@ -123,7 +133,9 @@ extension RaftCore {
         }
     }
 
-    /// If `message` requests a vote and this controller is not a voter, makes libraft treat it as a voter for the moment. Returns true in that case. The caller must then call `setVoter(false)` after libraft has handled the message. See `LibraftWorkarounds.standbyVotes`.
+    /// If `message` requests a vote and this controller is not a voter, makes libraft treat it as a voter for the
+    /// moment. Returns true in that case. The caller must then call `setVoter(false)` after libraft has handled the
+    /// message. See `LibraftWorkarounds.standbyVotes`.
     mutating func prepareStandby(for message: Message) -> Bool {
         if case .appendEntries = message, message.term >= self.term { self.tracked.lastLeaderContact = self.now }
         guard case .requestVote = message, self.isOn(.standbyVotes), self.tracked.pendingInstall == nil,
@@ -193,7 +205,8 @@ extension RaftCore {
         return last + self.options.heartbeatInterval
     }
 
-    /// Updates `lastLeaderTimeout`, the time at which this leader last handled its heartbeat timer. Call this after libraft has handled any event.
+    /// Updates `lastLeaderTimeout`, the time at which this leader last handled its heartbeat timer. Call this after
+    /// libraft has handled any event.
     ///
     /// - Parameter hasTimedOut: whether that event was a timeout.
     mutating func updateLeaderTimeout(hasTimedOut: Bool) {

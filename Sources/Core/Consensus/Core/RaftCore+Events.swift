@@ -62,7 +62,8 @@ extension RaftCore {
 
     mutating func submit(_ entries: [Entry]) throws(RaftCoreError) -> RaftCoreUpdate {
         guard !entries.isEmpty, entries.count <= UInt32.max else { throw .badEvent("no entries were submitted") }
-        // A configuration must be submitted alone. If libraft rejected it, the entries before it would stay in the log, although the call has failed.
+        // A configuration must be submitted alone. If libraft rejected it, the entries before it would stay in the log,
+        // although the call has failed.
         guard entries.count == 1 || entries.allSatisfy({ $0.kind != .configuration }) else {
             throw .badEvent("a configuration was submitted together with other entries")
         }

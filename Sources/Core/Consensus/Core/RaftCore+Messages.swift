@@ -145,7 +145,8 @@ extension RaftCoreUpdate.Outgoing {
     /// This reads the id of the receiver, but not its address. The address in the message can point to memory that has
     /// already been freed.
     init?(_ outgoing: raft_message) {
-        // Drop messages without a receiver. After `CoreHandle.forgetLeader`, libraft addresses its acknowledgement of a finished write to the id 0.
+        // Drop messages without a receiver. After `CoreHandle.forgetLeader`, libraft addresses its acknowledgement of a
+        // finished write to the id 0.
         guard outgoing.server_id != 0 else { return nil }
         self.to = ServerID(outgoing.server_id)
         switch outgoing.type {

@@ -23,7 +23,8 @@ package enum RaftCoreEvent: Sendable {
     /// The snapshot's index must be at least 2, and larger than the index of the previous snapshot. All entries up to
     /// it must be applied and on this server's disk.
     case snapshotTaken(SnapshotMetadata, trailing: Int = .max)
-    /// The configuration entry at this index is committed. A leader accepts no further configuration until it has received this event.
+    /// The configuration entry at this index is committed. A leader accepts no further configuration until it has
+    /// received this event.
     case configurationCommitted(LogIndex)
     /// Transfer leadership to the server `to`, or to the most suitable follower if `to` is nil. Until the transfer has
     /// ended, `RaftCore` rejects new entries.

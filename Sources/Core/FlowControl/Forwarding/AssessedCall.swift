@@ -1,11 +1,13 @@
 package import HoldfastLeases
 
-/// A client's call, together with an `Assessment` of how urgent and how costly each operation is. The assessments come from this controller's copy of the lease state, its *replica*. A call without operations is a linearizable read.
+/// A client's call, together with an `Assessment` of how urgent and how costly each operation is. The assessments come
+/// from this controller's copy of the lease state, its *replica*. A call without operations is a linearizable read.
 package struct AssessedCall: Sendable {
     let call: LeaseCall
     /// One assessment for each operation. If the call is a read, there is a single assessment.
     let assessments: [Assessment]
-    /// The claims that this controller can deny without asking the leader, because another client holds the lease. The key is the position of the claim in the call, and the value describes the other client's lease.
+    /// The claims that this controller can deny without asking the leader, because another client holds the lease. The
+    /// key is the position of the claim in the call, and the value describes the other client's lease.
     private(set) var held: [Int: Grant] = [:]
     /// The index of a log entry that the replica had already applied when it assessed the call.
     private(set) var appliedIndex: UInt64 = 0
@@ -23,7 +25,8 @@ package struct AssessedCall: Sendable {
         self.assessments = call.operations.isEmpty ? [Assessment(nil)] : call.operations.map { state.assess($0) }
         self.appliedIndex = appliedIndex
         guard isCaughtUp else { return }
-        // Skip claims whose time limit (`notAfter`) was chosen by the client. Such a claim may be a retry whose earlier attempt is still in the log, so only the leader can deny it.
+        // Skip claims whose time limit (`notAfter`) was chosen by the client. Such a claim may be a retry whose earlier
+        // attempt is still in the log, so only the leader can deny it.
         for (position, operation) in call.operations.enumerated() where operation.notAfter == .zero {
             guard case .claim(let key, let holder, _) = operation.command,
                 let lease = state.lease(key), lease.remainingMilliseconds > 0, !lease.isRevoking,

@@ -3,7 +3,9 @@ package import HoldfastUtilities
 
 /// Operations and reads that a controller sends to the leader.
 ///
-/// A request without items is a question: is the leader still working on the earlier request with the same id? If so, the leader ignores the question, and later sends the outcomes of the earlier request. Otherwise, the leader sends a response without outcomes.
+/// A request without items is a question: is the leader still working on the earlier request with the same id? If so,
+/// the leader ignores the question, and later sends the outcomes of the earlier request. Otherwise, the leader sends a
+/// response without outcomes.
 package struct LeaseRequest: Hashable, Sendable {
     package struct Item: Hashable, Sendable {
         /// The operation to apply, or `nil` for a linearizable read.

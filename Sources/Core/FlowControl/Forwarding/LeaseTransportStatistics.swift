@@ -1,7 +1,8 @@
 package import HoldfastLeases
 import HoldfastUtilities
 
-/// Statistics about the operations that this controller has forwarded to the leader since its `LeaseTransportWorker` started.
+/// Statistics about the operations that this controller has forwarded to the leader since its `LeaseTransportWorker`
+/// started.
 package struct LeaseTransportStatistics: Sendable, Hashable {
     /// The kinds of operations that are counted separately.
     package enum Operation: Int, Sendable, Hashable, CaseIterable {

@@ -38,7 +38,8 @@ struct OpenCall: Sendable {
     let timeout: Duration
     /// The state of each operation. If the call is a read, there is a single entry.
     var entries: [Entry]
-    /// One outcome for each operation. It is final if the operation's phase is `settled`, and otherwise the outcome of the latest attempt.
+    /// One outcome for each operation. It is final if the operation's phase is `settled`, and otherwise the outcome of
+    /// the latest attempt.
     var outcomes: [OperationOutcome]
     var openCount: Int
 
@@ -63,7 +64,8 @@ struct OpenCall: Sendable {
         self.request.operations.isEmpty ? nil : self.request.operations[position]
     }
 
-    /// Whether `result` means that the operation reached the Raft log after its time limit (`notAfter`). The result is `expired` in that case, or `forgotten` if the operation was very late.
+    /// Whether `result` means that the operation reached the Raft log after its time limit (`notAfter`). The result is
+    /// `expired` in that case, or `forgotten` if the operation was very late.
     func isTooLate(_ position: Int, _ result: OperationResult?) -> Bool {
         result == .expired || result == .resolved(.forgotten) && self.operation(position)?.kind != .resolve
     }
@@ -72,12 +74,14 @@ struct OpenCall: Sendable {
         Ticket(call: self.number, attempt: self.entries[position].attempts, position: position)
     }
 
-    /// The id of the caller, if at least one operation may be delayed to share a message with other operations. Nil otherwise.
+    /// The id of the caller, if at least one operation may be delayed to share a message with other operations. Nil
+    /// otherwise.
     var batchedCaller: UInt64? {
         self.entries.contains { $0.assessment.urgency != .immediate } ? self.request.caller : nil
     }
 
-    /// Returns the submission for the current attempt of an operation. If the operation has no time limit (`notAfter`) yet, sets it to `globalTime` plus the call's time-out plus `margin`.
+    /// Returns the submission for the current attempt of an operation. If the operation has no time limit (`notAfter`)
+    /// yet, sets it to `globalTime` plus the call's time-out plus `margin`.
     mutating func submission(_ position: Int, _ receiver: ReplyReceiver, globalTime: GlobalTime, margin: Duration)
         -> Submission
     {
@@ -101,7 +105,9 @@ struct OpenCall: Sendable {
 /// Identifies one attempt of one operation with a single number.
 struct Ticket: Hashable {
     static let positions = 1 << 10
-    /// Attempts are counted modulo this number, so the answer to an old attempt can be mistaken for the answer to the latest attempt. That is safe: an operation with an unanswered attempt is already marked `mayBeInLog`, so a rejection is reported as an unknown outcome.
+    /// Attempts are counted modulo this number, so the answer to an old attempt can be mistaken for the answer to the
+    /// latest attempt. That is safe: an operation with an unanswered attempt is already marked `mayBeInLog`, so a
+    /// rejection is reported as an unknown outcome.
     private static let attempts = 1 << 5
 
     let number: Int

@@ -10,14 +10,19 @@ package import HoldfastUtilities
 /// `deadline` has passed, the caller sends the result of `takeSubmissions`. docs/contributing/architecture.md explains
 /// the rules under "Flow control".
 ///
-/// An operation is sent again if its outcome is unknown or the leader has changed. It keeps its id, so the replicas apply it only once. If an earlier attempt may be in the Raft log, a rejection is reported as *unknown*, because that attempt can still be applied (guarantee 3 in docs/leases/guarantees.md).
+/// An operation is sent again if its outcome is unknown or the leader has changed. It keeps its id, so the replicas
+/// apply it only once. If an earlier attempt may be in the Raft log, a rejection is reported as *unknown*, because that
+/// attempt can still be applied (guarantee 3 in docs/leases/guarantees.md).
 package struct Outbox: Sendable {
-    /// Limits for the operations in the outbox. They apply separately to each priority class (`Assessment.rank`), so claims never take the space of urgent renewals.
+    /// Limits for the operations in the outbox. They apply separately to each priority class (`Assessment.rank`), so
+    /// claims never take the space of urgent renewals.
     package struct Limits: Sendable {
         /// The maximum number of operations in flight. Further operations wait. The default fills three log entries, so
         /// that the leader can detect a backlog.
         package var window = 12_288
-        /// The range for the number of claims in flight, including other operations with the priority of claims. It replaces `window` for them; see `AdaptiveWindow`. A renewal cannot overtake claims that are already in sockets or log entries. So the outbox sends only as many claims as the cluster answers promptly.
+        /// The range for the number of claims in flight, including other operations with the priority of claims. It
+        /// replaces `window` for them; see `AdaptiveWindow`. A renewal cannot overtake claims that are already in
+        /// sockets or log entries. So the outbox sends only as many claims as the cluster answers promptly.
         package var claimWindow = 64...4_096
         /// The maximum memory for the operations that have no outcome yet, in bytes. Accounts share this memory fairly.
         package var bytes = 48 << 20
@@ -38,13 +43,16 @@ package struct Outbox: Sendable {
     /// The shortest and the longest time between two searches for calls that are overdue or cancelled.
     private static let checkInterval = Duration.milliseconds(50)...Duration.milliseconds(250)
     static let batchInterval = Duration.milliseconds(100)
-    /// The longest time for which a renewal with little spare time waits to share a message with other operations. For other renewals, it is `batchInterval`. For example, Juju's unit agents renew their leases late.
+    /// The longest time for which a renewal with little spare time waits to share a message with other operations. For
+    /// other renewals, it is `batchInterval`. For example, Juju's unit agents renew their leases late.
     private static let shortBatchInterval = Duration.milliseconds(20)
-    /// If the outbox chooses an operation's time limit (`notAfter`), the limit is this much later than the call's deadline. So the client can still repeat the operation after a time-out.
+    /// If the outbox chooses an operation's time limit (`notAfter`), the limit is this much later than the call's
+    /// deadline. So the client can still repeat the operation after a time-out.
     private static let retryWindow = Duration.seconds(5)
     private static let backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(1))
     private static let retryAfterMilliseconds: UInt64 = 500
-    /// A claim is rejected if it has waited this long, plus four round trips, for space in `claimWindow`. The round trips give the window time to grow.
+    /// A claim is rejected if it has waited this long, plus four round trips, for space in `claimWindow`. The round
+    /// trips give the window time to grow.
     private static let longestClaimWait = Duration.milliseconds(500)
 
     private struct Retry: Comparable {
@@ -64,7 +72,8 @@ package struct Outbox: Sendable {
     private var memory = OperationClass.allCases.map { _ in AccountUsage() }
     private var retries = Heap<Retry>()
     private var claimWindow: AdaptiveWindow
-    /// When the leader answered the first and the latest claim since claims began to wait for space in `claimWindow`. Nil while no claims wait, and after a change of `route`.
+    /// When the leader answered the first and the latest claim since claims began to wait for space in `claimWindow`.
+    /// Nil while no claims wait, and after a change of `route`.
     private var claimBacklog: (firstAnswer: Uptime, lastAnswer: Uptime)?
     private var sequentialCallers = SequentialCallers()
     private var random: SeededGenerator
@@ -120,7 +129,9 @@ package struct Outbox: Sendable {
     package mutating func add(_ new: AssessedCall, now: Uptime) {
         self.lastCall += 1
         var call = OpenCall(new, number: self.lastCall, now: now)
-        // This controller can deny a claim from its own copy of the lease state, even if the copy lags. But the copy must include every revoke that this controller has confirmed, or a client could see a lease as held after revoking it.
+        // This controller can deny a claim from its own copy of the lease state, even if the copy lags. But the copy
+        // must include every revoke that this controller has confirmed, or a client could see a lease as held after
+        // revoking it.
         let trustsReplica = self.route != nil && new.appliedIndex >= self.revokeIndex
         let wasIdle = call.batchedCaller.map { self.sequentialCallers.isIdle($0, now: now) } ?? true
         let isSequential = call.batchedCaller.map { self.sequentialCallers.begin($0, now: now) } ?? false
@@ -146,13 +157,15 @@ package struct Outbox: Sendable {
         self.store(call)
     }
 
-    /// Returns the latest time at which to send an operation. Due renewals (see `Assessment`) and the repeated claims of waiting candidates are delayed, so that several operations share a message and a log entry.
+    /// Returns the latest time at which to send an operation. Due renewals (see `Assessment`) and the repeated claims
+    /// of waiting candidates are delayed, so that several operations share a message and a log entry.
     ///
     /// The delay counts from the previous message, so an idle controller adds no delay. It depends on the operation:
     ///
     /// - Routine operations are sent ten times a second.
     /// - Renewals that the holder has sent late are sent fifty times a second, if the caller has no other recent calls.
-    /// - For late renewals of a busy caller, the delay is proportional to the number of calls in the previous message. So a client that has fallen behind can catch up.
+    /// - For late renewals of a busy caller, the delay is proportional to the number of calls in the previous message.
+    ///   So a client that has fallen behind can catch up.
     private func sendBy(_ entry: OpenCall.Entry, timeout: Duration, callerWasIdle: Bool) -> Uptime {
         let (remaining, isRoutine): (UInt64, Bool)
         switch entry.assessment.urgency {
@@ -161,12 +174,14 @@ package struct Outbox: Sendable {
         case .routine(let milliseconds): (remaining, isRoutine) = (milliseconds, true)
         }
         guard self.waitingCount(entry.rank) < 512 else { return .zero }
-        // Subtract a second from the lease's remaining time, because this controller's global time can be a second behind.
+        // Subtract a second from the lease's remaining time, because this controller's global time can be a second
+        // behind.
         let longest = min(.milliseconds(Int64(remaining) - 1_000), timeout) / 8
         let whenBusy =
             min(longest, entry.assessment.isSession ? .seconds(1) : Self.batchInterval) * min(self.lastSend.calls, 50)
             / 50
-        // Unlike above, do not subtract a second from the remaining time. This delay applies only just after another message, whose log entry brings the global time up to date.
+        // Unlike above, do not subtract a second from the remaining time. This delay applies only just after another
+        // message, whose log entry brings the global time up to date.
         let shortest = min(min(.milliseconds(remaining), timeout) / 16, Self.shortBatchInterval)
         return self.lastSend.time
             + max(whenBusy, callerWasIdle ? shortest : .zero, isRoutine ? min(longest, Self.batchInterval) : .zero)
@@ -175,7 +190,8 @@ package struct Outbox: Sendable {
     private mutating func enqueue(_ position: Int, of call: inout OpenCall, sendBy: Uptime = .zero) {
         self.setPhase(.waiting, position, of: &call)
         let entry = call.entries[position]
-        // Sort renewals by the expiry of their lease, and all other operations last. So a renewal that waits among the claims, because it was sent early, goes before the claims of its account.
+        // Sort renewals by the expiry of their lease, and all other operations last. So a renewal that waits among the
+        // claims, because it was sent early, goes before the claims of its account.
         let isRenewal = entry.assessment.operationClass == .extend
         let expiry = isRenewal ? (call.added + (entry.leaseLeft ?? .zero)).inSeconds : .infinity
         self.waiting[entry.rank.rawValue].insert(
@@ -206,7 +222,8 @@ package struct Outbox: Sendable {
         }
     }
 
-    /// Ends overdue calls, and returns the submissions that the caller must now send to the leader, as `route` describes. `receiver` must pass their outcomes to `receive`.
+    /// Ends overdue calls, and returns the submissions that the caller must now send to the leader, as `route`
+    /// describes. `receiver` must pass their outcomes to `receive`.
     ///
     /// - Parameter globalTime: the global time of the local replica.
     package mutating func takeSubmissions(replyingTo receiver: ReplyReceiver, globalTime: GlobalTime, now: Uptime)
@@ -277,7 +294,8 @@ package struct Outbox: Sendable {
         switch outcome {
         case .applied(let result, _)
         where call.isTooLate(position, result) && !entry.mayBeInLog && !entry.hasClientNotAfter && entry.attempts <= 6:
-            // This controller's global time was so far behind that the time limit (`notAfter`) it chose had already passed. None of the previous attempts can be applied, so it is safe to try again with a later limit.
+            // This controller's global time was so far behind that the time limit (`notAfter`) it chose had already
+            // passed. None of the previous attempts can be applied, so it is safe to try again with a later limit.
             call.request.operations[position].notAfter = .zero
             call.outcomes[position] = .rejected(Rejection(.deadlineExceeded))
         case .unknown:
@@ -304,7 +322,8 @@ package struct Outbox: Sendable {
 
     private mutating func refuse(_ position: Int, of call: inout OpenCall) {
         self.counts.rejectedLocally += 1
-        // Choose a random retry delay, so that clients do not retry together. For a renewal, limit the delay to a quarter of the lease's remaining time, so that the holder can make several attempts.
+        // Choose a random retry delay, so that clients do not retry together. For a renewal, limit the delay to a
+        // quarter of the lease's remaining time, so that the holder can make several attempts.
         let longest = call.entries[position].assessment.remainingMilliseconds.map { max($0 / 4, 50) } ?? .max
         let delay = min(Self.retryAfterMilliseconds + self.random.next() % (Self.retryAfterMilliseconds / 2), longest)
         // Without a leader, the cause is not an overload, and the client should try another controller.
@@ -335,7 +354,8 @@ package struct Outbox: Sendable {
 
     // MARK: Ending calls
 
-    /// Ends all calls without waiting for their outcomes. If `reason` is `stopping`, calls that are added later are rejected too.
+    /// Ends all calls without waiting for their outcomes. If `reason` is `stopping`, calls that are added later are
+    /// rejected too.
     package mutating func endAll(because reason: Rejection.Reason) {
         if reason == .stopping { self.isClosed = true }
         self.changeAllCalls { outbox, call in
@@ -374,17 +394,21 @@ package struct Outbox: Sendable {
         self.sequentialCallers.removeIdle(now: now)
     }
 
-    /// Whether an operation in the queue for claims has waited so long that it must be rejected. An operation may wait until its deadline if a part of its call was already sent. This exception does not apply if the call also contains a more urgent operation, whose answer would be delayed.
+    /// Whether an operation in the queue for claims has waited so long that it must be rejected. An operation may wait
+    /// until its deadline if a part of its call was already sent. This exception does not apply if the call also
+    /// contains a more urgent operation, whose answer would be delayed.
     private func hasWaitedTooLong(_ entry: OpenCall.Entry, since added: Uptime, hasCallBegun: Bool) -> Bool {
         let wait = self.timeBehindClaims(of: entry, since: added)
-        // A renewal that was sent early waits among the claims. Reject it well before its lease expires. The holder's next attempt is then closer to the expiry, so it gets the higher priority of a due renewal.
+        // A renewal that was sent early waits among the claims. Reject it well before its lease expires. The holder's
+        // next attempt is then closer to the expiry, so it gets the higher priority of a due renewal.
         if let left = entry.leaseLeft, wait * 4 > left { return true }
         return !hasCallBegun && wait > Self.longestClaimWait + self.claimWindow.roundTrip * 4
     }
 
     /// How long an operation has waited for space in `claimWindow` while the leader was answering other claims.
     ///
-    /// Time in which the leader answers nothing does not count, because the leader may be unreachable. The outbox would otherwise report an overload, and the client would keep using this controller instead of trying another one.
+    /// Time in which the leader answers nothing does not count, because the leader may be unreachable. The outbox would
+    /// otherwise report an overload, and the client would keep using this controller instead of trying another one.
     private func timeBehindClaims(of entry: OpenCall.Entry, since added: Uptime) -> Duration {
         guard entry.rank == .claim, entry.phase == .waiting, let backlog = self.claimBacklog else { return .zero }
         return backlog.lastAnswer - max(added, backlog.firstAnswer)
@@ -422,7 +446,8 @@ package struct Outbox: Sendable {
         assert(self.isConsistent)
     }
 
-    /// Whether the counts of operations in flight, of queued operations and of used memory match the stored calls. For assertions and tests.
+    /// Whether the counts of operations in flight, of queued operations and of used memory match the stored calls. For
+    /// assertions and tests.
     package var isConsistent: Bool {
         OperationClass.allCases.allSatisfy { rank in
             let open = self.calls.values.flatMap(\.entries).filter { $0.rank == rank && $0.phase != .settled }

@@ -1,7 +1,8 @@
 package import HoldfastLeases
 package import HoldfastUtilities
 
-/// Tracks the operations that this controller forwards to the leader, until each has an outcome. Operations are first queued, and then sent in requests.
+/// Tracks the operations that this controller forwards to the leader, until each has an outcome. Operations are first
+/// queued, and then sent in requests.
 ///
 /// This type has no side effects. `LeaseTransportWorker` sends the requests that the methods return, and delivers the
 /// outcomes in `replies`.

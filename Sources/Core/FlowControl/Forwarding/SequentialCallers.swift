@@ -25,7 +25,8 @@ struct SequentialCallers: Sendable {
 
     private var callers: [UInt64: Caller] = [:]
 
-    /// Whether a caller has no call in progress, and has not just received an answer. If so, the outbox can briefly delay the caller's next call without holding up other calls of this caller.
+    /// Whether a caller has no call in progress, and has not just received an answer. If so, the outbox can briefly
+    /// delay the caller's next call without holding up other calls of this caller.
     func isIdle(_ id: UInt64, now: Uptime) -> Bool { self.callers[id]?.isIdle(now: now) ?? true }
 
     /// Records a call, and returns whether its caller waits for each answer.

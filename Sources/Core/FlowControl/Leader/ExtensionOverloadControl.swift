@@ -4,7 +4,9 @@
 /// often. If that is not enough, the extensions of some leases are rejected. These are always the same leases, so that
 /// all other leases keep their holders.
 ///
-/// To select the leases, a hash divides them into 128 buckets (`LeaseKey.sheddingBucket`). Extensions are accepted only if the number of the lease's bucket is below the *bucket limit*. This limit applies only to accounts whose own extensions have had to wait too long in the queue.
+/// To select the leases, a hash divides them into 128 buckets (`LeaseKey.sheddingBucket`). Extensions are accepted only
+/// if the number of the lease's bucket is below the *bucket limit*. This limit applies only to accounts whose own
+/// extensions have had to wait too long in the queue.
 ///
 /// Holders whose leases were extended at the same time also send their next extensions at the same time. So the load
 /// has peaks. Between two peaks, all extensions are accepted, but the limit is kept for the next peak.
@@ -72,10 +74,12 @@ struct ExtensionOverloadControl: Sendable {
     /// next peak.
     var hasBucketLimit: Bool { self.bucketLimit < Self.allBuckets }
 
-    /// Whether extensions are being rejected or may soon be: `bucketLimit` is already lowered, or the queue is so long that it may soon be lowered.
+    /// Whether extensions are being rejected or may soon be: `bucketLimit` is already lowered, or the queue is so long
+    /// that it may soon be lowered.
     var mayShed: Bool { self.hasBucketLimit || self.drainTime > self.allowedWait * 0.5 }
 
-    /// The fraction of a batch to reserve for claims, of the space that is left after the critical operations. Even if this is 0, the scheduler reserves a twentieth of the whole batch.
+    /// The fraction of a batch to reserve for claims, of the space that is left after the critical operations. Even if
+    /// this is 0, the scheduler reserves a twentieth of the whole batch.
     ///
     /// Extensions get the space that they need, and half of the rest is reserved for claims. For example, if extensions
     /// need 60 % of the space, the result is 0.2. The result is 0 if the queued extensions could then not be proposed
@@ -131,7 +135,8 @@ struct ExtensionOverloadControl: Sendable {
         self.peakLoad *= 1 - weight / 3
     }
 
-    /// Detects the beginning and the end of a load peak. Call this after each window, which lasts half of `ThroughputEstimate.observationInterval`.
+    /// Detects the beginning and the end of a load peak. Call this after each window, which lasts half of
+    /// `ThroughputEstimate.observationInterval`.
     ///
     /// - Returns: true if the caller must now reject the queued extensions whose bucket is `admittedBuckets` or higher.
     mutating func windowEnded() -> Bool {

@@ -6,7 +6,8 @@ extension Submission: QueuedPayload {}
 package struct SubmissionBatch: Sendable {
     /// First the operations, in the order in which they must be applied, and then the reads.
     package var submissions: [Submission]
-    /// The duration to grant for the extensions in this batch, in percent of the requested duration; see `LeaseBatch.durationPercent`.
+    /// The duration to grant for the extensions in this batch, in percent of the requested duration; see
+    /// `LeaseBatch.durationPercent`.
     package var durationPercent = 100
 
     package init(submissions: [Submission] = []) { self.submissions = submissions }

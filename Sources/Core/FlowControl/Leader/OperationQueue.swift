@@ -13,9 +13,11 @@ import HoldfastLeases
     package var extensions = 65_536
     package var claims = 32_768
     package var reads = 8_192
-    /// How many results of operations the replicas may store for all accounts together. Replicas store results to recognize retries. This limit is a little below the number at which they reject all claims.
+    /// How many results of operations the replicas may store for all accounts together. Replicas store results to
+    /// recognize retries. This limit is a little below the number at which they reject all claims.
     package var storedResults = LeaseLimits.storedResults / 64 * 47
-    /// The maximum size of the lease state (`LeaseState.bytes`). Log entries that are proposed but not yet applied are not counted, so the state can grow somewhat larger.
+    /// The maximum size of the lease state (`LeaseState.bytes`). Log entries that are proposed but not yet applied are
+    /// not counted, so the state can grow somewhat larger.
     package var stateBytes = LeaseLimits.defaultStateBytes
 
     @usableFromInline package init() {}
@@ -24,7 +26,8 @@ import HoldfastLeases
 /// The reason why the queue rejected an operation. The operation was not added to the log.
 @usableFromInline package struct QueueRejection: Error, Hashable, Sendable {
     package enum Reason: Int, CaseIterable, Sendable {
-        /// The queue has reached its maximum number of operations, or the operation would make the lease state too large.
+        /// The queue has reached its maximum number of operations, or the operation would make the lease state too
+        /// large.
         case full
         /// The operation would have to wait too long in the queue.
         case late
@@ -33,7 +36,8 @@ import HoldfastLeases
         /// There are too many extensions. So the extensions of some leases are rejected. This operation is for one of
         /// these leases.
         case shed
-        /// A renewal that was sent early, and so had a low priority, has waited in the queue for a quarter of its lease's remaining time.
+        /// A renewal that was sent early, and so had a low priority, has waited in the queue for a quarter of its
+        /// lease's remaining time.
         case queuedTooLong
         case expired
         case cancelled

@@ -4,11 +4,14 @@ import HoldfastLeases
 // The cluster's admission policy: these functions decide whether a new operation is accepted. An operation that would
 // have to wait too long is rejected immediately, because that costs less than rejecting it later.
 extension OperationScheduler {
-    /// An account with fewer queued operations than this is not rejected merely because other accounts have filled the queue. The account's claims are counted separately from its other operations.
+    /// An account with fewer queued operations than this is not rejected merely because other accounts have filled the
+    /// queue. The account's claims are counted separately from its other operations.
     private static let guaranteedCount = 8
-    /// How many renewals and revokes for one tenure can be queued with a high priority. Further ones get the low priority of claims.
+    /// How many renewals and revokes for one tenure can be queued with a high priority. Further ones get the low
+    /// priority of claims.
     private static let dueOperationsPerTenure = 4
-    /// A renewal that was sent early waits in the queue for claims. It is accepted even if its expected wait is this many seconds longer than a claim's may be. So an account's claims are rejected before its early renewals.
+    /// A renewal that was sent early waits in the queue for claims. It is accepted even if its expected wait is this
+    /// many seconds longer than a claim's may be. So an account's claims are rejected before its early renewals.
     private static let longestEarlyWait = 1.0
 
     /// Adds an operation to the queue and returns its slot. Throws a `QueueRejection` if the operation is not accepted.
@@ -64,7 +67,8 @@ extension OperationScheduler {
         }
     }
 
-    /// Whether a renewal must be rejected to reduce the load. This is true if its account sends too many renewals, and its lease is among those that `ExtensionOverloadControl` has selected for rejection.
+    /// Whether a renewal must be rejected to reduce the load. This is true if its account sends too many renewals, and
+    /// its lease is among those that `ExtensionOverloadControl` has selected for rejection.
     func sheds(_ operation: QueuedOperation) -> Bool {
         operation.sheddingBucket >= self.extensionControl.admittedBuckets
             && self.overloadedAccounts.contains(operation.account)
@@ -87,13 +91,16 @@ extension OperationScheduler {
     }
 
     private func hasSpace(forResultOf operation: QueuedOperation, rank: OperationClass) -> Bool {
-        // The stored results can already exceed `limits.storedResults` when a controller becomes the leader. The replicas' own limit is somewhat higher. Offer a small part of that difference, so that accounts with few operations are still served.
+        // The stored results can already exceed `limits.storedResults` when a controller becomes the leader. The
+        // replicas' own limit is somewhat higher. Offer a small part of that difference, so that accounts with few
+        // operations are still served.
         let unused = self.limits.storedResults - operation.assessment.storedResults - self.count
         let free = max(unused, (unused + self.limits.storedResults / 47) / 128)
         return self.results.hasSpace(for: operation.account, isDue: rank != .claim, free: free)
     }
 
-    /// Estimates the time until `count` operations of the priority class `rank` have been proposed, in seconds. Without `count`, the estimate is for all queued operations of this class.
+    /// Estimates the time until `count` operations of the priority class `rank` have been proposed, in seconds. Without
+    /// `count`, the estimate is for all queued operations of this class.
     func drainTime(of rank: OperationClass, count: Int? = nil) -> Double {
         let perBatch = rank == .claim ? self.throughput.claimsPerBatch : self.throughput.batchSize
         return self.throughput.drainTime(count ?? self.count(rank), perBatch: perBatch)

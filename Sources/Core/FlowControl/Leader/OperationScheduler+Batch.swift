@@ -114,7 +114,9 @@ extension OperationScheduler {
         return count
     }
 
-    /// Rejects the renewals that wait among the claims because they were sent early, once they have waited for a quarter of their lease's remaining time. They could otherwise wait until the lease expires. The holder's next attempt is closer to the expiry, so it gets the higher priority of a due renewal.
+    /// Rejects the renewals that wait among the claims because they were sent early, once they have waited for a
+    /// quarter of their lease's remaining time. They could otherwise wait until the lease expires. The holder's next
+    /// attempt is closer to the expiry, so it gets the higher priority of a due renewal.
     private mutating func rejectOldRenewals() {
         guard self.count(.claim) > self.claims.total, self.now - self.lastRenewalCheck >= 0.1 else { return }
         self.lastRenewalCheck = self.now

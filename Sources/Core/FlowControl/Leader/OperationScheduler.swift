@@ -14,11 +14,13 @@ import HoldfastLeases
     private(set) var now = 0.0
 
     var slots = SlotStorage()
-    /// One queue of slot numbers for each priority class. The index is the raw value of `Assessment.rank`. Accounts share each queue fairly, by the bytes of their operations.
+    /// One queue of slot numbers for each priority class. The index is the raw value of `Assessment.rank`. Accounts
+    /// share each queue fairly, by the bytes of their operations.
     var queues = [FairQueue](repeating: FairQueue(costPerTurn: 256), count: OperationClass.allCases.count)
     /// How many claims each account has queued. Other operations that wait in the queue for claims are not counted.
     private(set) var claims = AccountUsage()
-    /// How many renewals and revokes with a high priority (`Assessment.isDue`) are queued for each tenure. The key is the fencing token.
+    /// How many renewals and revokes with a high priority (`Assessment.isDue`) are queued for each tenure. The key is
+    /// the fencing token.
     private(set) var dueCounts: [UInt64: Int] = [:]
     /// How many bytes the queued operations would add to the lease state.
     private(set) var addedBytes = 0
@@ -67,7 +69,8 @@ import HoldfastLeases
                 self.extensionControl.isRecovering && Double(self.count(.extend)) > self.throughput.batchSize
             order += min(operation.leaseLeft ?? 0, skipsBacklog ? 1 : .infinity)
         }
-        // Round to whole milliseconds, so that floating-point errors do not reorder leases that expire at the same time.
+        // Round to whole milliseconds, so that floating-point errors do not reorder leases that expire at the same
+        // time.
         self.queues[rank.rawValue].insert(slot, account: operation.account, order: (order * 1_000).rounded())
         self.earliestDeadline = min(self.earliestDeadline, operation.deadline)
         self.throughput.operationQueued(at: self.now)

@@ -2,7 +2,10 @@ package import HoldfastLeases
 
 /// The log entries that a leader has proposed but not applied yet. Decides when the leader may propose another one.
 ///
-/// The leader proposes a new entry without waiting for earlier entries to commit. So an operation takes only one round trip, even between distant controllers. With a backlog, only two entries are in flight: the controllers process one entry while their disks write the other. The remaining operations stay in the queue, where urgent operations can overtake others.
+/// The leader proposes a new entry without waiting for earlier entries to commit. So an operation takes only one round
+/// trip, even between distant controllers. With a backlog, only two entries are in flight: the controllers process one
+/// entry while their disks write the other. The remaining operations stay in the queue, where urgent operations can
+/// overtake others.
 package struct Pipeline: Sendable {
     package struct Entry: Sendable {
         let tag: UInt64
@@ -11,7 +14,8 @@ package struct Pipeline: Sendable {
     }
 
     package static let mostEntries = 16
-    /// After a proposal, the leader waits for this time multiplied by the number of entries in flight before it proposes again. This collects more operations in each entry, which saves messages and disk writes.
+    /// After a proposal, the leader waits for this time multiplied by the number of entries in flight before it
+    /// proposes again. This collects more operations in each entry, which saves messages and disk writes.
     private static let spacing = Duration.milliseconds(4)
 
     private var entries: [Entry] = []

@@ -16,7 +16,8 @@ package struct Proposer: Sendable {
 
     /// Computes the global time. Nil unless this controller serves as the leader.
     package private(set) var clock: ClockBase?
-    /// The rejection for all queued operations while another controller is the leader. Nil if this controller is the leader. Also nil while there is no leader, and the operations then stay in the queue.
+    /// The rejection for all queued operations while another controller is the leader. Nil if this controller is the
+    /// leader. Also nil while there is no leader, and the operations then stay in the queue.
     package private(set) var rejection: Rejection?
     /// Set this when the controller begins to stop. It then proposes nothing more.
     package var isDraining = false
@@ -40,7 +41,8 @@ package struct Proposer: Sendable {
 
     private var mayPropose: Bool { self.clock != nil && !self.isDraining }
 
-    /// Starts `clock` when this controller becomes the leader, and stops it when the controller loses that role. Global time stops while there is no leader, so a new leader continues from `globalTime`, the time in its lease state.
+    /// Starts `clock` when this controller becomes the leader, and stops it when the controller loses that role. Global
+    /// time stops while there is no leader, so a new leader continues from `globalTime`, the time in its lease state.
     package mutating func statusChanged(
         _ status: NodeStatus,
         members: ClusterConfiguration,
@@ -57,7 +59,8 @@ package struct Proposer: Sendable {
         self.rejection = otherLeader.map { Rejection(.notLeader, leader: $0) }
     }
 
-    /// Returns the earliest time at which to propose the `queued` operations. Nil if there are none, if this controller cannot propose, or if an entry in flight must end first.
+    /// Returns the earliest time at which to propose the `queued` operations. Nil if there are none, if this controller
+    /// cannot propose, or if an entry in flight must end first.
     package func nextProposal(queued: Int) -> Duration? {
         guard self.mayPropose, queued > 0 else { return nil }
         return self.pipeline.nextProposal(queued: queued, limit: self.operationLimit)

@@ -4,7 +4,8 @@ package import HoldfastLeases
 @usableFromInline package struct QueuedOperation: Sendable {
     var assessment: Assessment
     let account: AccountID
-    /// The group of leases to which this operation's lease belongs. During an overload, the extensions of whole groups are rejected; see `LeaseKey.sheddingBucket`.
+    /// The group of leases to which this operation's lease belongs. During an overload, the extensions of whole groups
+    /// are rejected; see `LeaseKey.sheddingBucket`.
     let sheddingBucket: UInt8
     /// The operation is rejected if it is not proposed before this time, in seconds since boot.
     let deadline: Double

@@ -1,7 +1,9 @@
 import HoldfastFairness
 import HoldfastLeases
 
-/// Divides the space for stored results among the accounts. Replicas store the result of each operation for some time, to recognize retries. Without this division, one account could fill the space, and the replicas would reject the operations of all accounts.
+/// Divides the space for stored results among the accounts. Replicas store the result of each operation for some time,
+/// to recognize retries. Without this division, one account could fill the space, and the replicas would reject the
+/// operations of all accounts.
 ///
 /// The replicated state does not record accounts. So the leader counts the operations that it has accepted, until their
 /// results expire.
@@ -11,10 +13,12 @@ struct StoredResultShares: Sendable {
     private var expiries: [Int: AccountUsage] = [:]
     private var second = 0
 
-    /// Returns the key in `usage`. Each account has a second key for its urgent operations (`Assessment.isDue`), so that its claims do not use up the space for its renewals.
+    /// Returns the key in `usage`. Each account has a second key for its urgent operations (`Assessment.isDue`), so
+    /// that its claims do not use up the space for its renewals.
     private static func key(_ account: AccountID, isDue: Bool) -> UInt64 { isDue ? ~account : account }
 
-    /// Whether the account may store another result, if there is space for `free` more. Urgent operations (`isDue`) get a much larger share.
+    /// Whether the account may store another result, if there is space for `free` more. Urgent operations (`isDue`) get
+    /// a much larger share.
     func hasSpace(for account: AccountID, isDue: Bool, free: Int) -> Bool {
         let own = self.usage[Self.key(account, isDue: isDue)]
         return isDue ? isWithinFairShare(own, free: max(free, 64), factor: 64) : isWithinFairShare(own, free: free)

@@ -4,7 +4,9 @@
 struct ThroughputEstimate: Sendable {
     /// The average time from one batch to the next while operations wait. It is 0 before the first measurement.
     private(set) var measuredCommitInterval = 0.0
-    /// The estimated number of operations in a full batch. It is calculated from the limits of a batch and the average size of an operation. The initial value is large enough for an idle queue to accept the largest possible call, which has 1,000 claims.
+    /// The estimated number of operations in a full batch. It is calculated from the limits of a batch and the average
+    /// size of an operation. The initial value is large enough for an idle queue to accept the largest possible call,
+    /// which has 1,000 claims.
     private(set) var batchSize = 512.0
     /// The average number of operations in a batch, not counting claims.
     private var otherOperations = 0.0

@@ -1,14 +1,20 @@
-/// How urgent an operation is and what it costs, judged from one controller's copy of the lease state. This affects only when the leader proposes the operation, and never its result.
+/// How urgent an operation is and what it costs, judged from one controller's copy of the lease state. This affects
+/// only when the leader proposes the operation, and never its result.
 ///
-/// An operation is *due* if it renews a lease after at least a quarter of the lease's duration, revokes a held lease, or belongs to the controllers. Any other operation gets the low priority of a claim, because a client can send any number of such operations.
+/// An operation is *due* if it renews a lease after at least a quarter of the lease's duration, revokes a held lease,
+/// or belongs to the controllers. Any other operation gets the low priority of a claim, because a client can send any
+/// number of such operations.
 package struct Assessment: Sendable, Hashable {
-    /// Whether an operation may be held back, so that it can share a network message and a log entry with other operations.
+    /// Whether an operation may be held back, so that it can share a network message and a log entry with other
+    /// operations.
     package enum Urgency: Sendable, Hashable {
         /// A program may be waiting for the result, as for a claim, a revoke or the first extension after a grant.
         case immediate
-        /// A renewal that arrives when less than 40% of the requested duration is left. The value is the lease's remaining time in milliseconds.
+        /// A renewal that arrives when less than 40% of the requested duration is left. The value is the lease's
+        /// remaining time in milliseconds.
         case late(UInt64)
-        /// A renewal that arrives with enough time to spare, or a request to stay a candidate for a lease. The value is the remaining time of the lease or the candidacy, in milliseconds.
+        /// A renewal that arrives with enough time to spare, or a request to stay a candidate for a lease. The value is
+        /// the remaining time of the lease or the candidacy, in milliseconds.
         case routine(UInt64)
     }
 
@@ -44,10 +50,12 @@ package struct Assessment: Sendable, Hashable {
         self.init(operationClass ?? .read, bytes: operation?.approximateBytes ?? 64)
     }
 
-    /// The class that decides in which of the leader's queues this operation waits. If `isDue` is false, the operation waits with the claims, which are rejected first in an overload.
+    /// The class that decides in which of the leader's queues this operation waits. If `isDue` is false, the operation
+    /// waits with the claims, which are rejected first in an overload.
     package var rank: OperationClass { self.isDue ? self.operationClass : .claim }
 
-    /// Computes `resultSeconds` from the operation's deadline, `notAfter`. Call this again when that deadline has changed.
+    /// Computes `resultSeconds` from the operation's deadline, `notAfter`. Call this again when that deadline has
+    /// changed.
     package mutating func setResultSeconds(of operation: LeaseOperation, now: GlobalTime) {
         var notAfter = operation.notAfter
         if case .resolve(_, _, let queried) = operation.command { notAfter = max(notAfter, queried) }
@@ -61,20 +69,23 @@ extension LeaseState {
     package func assess(_ operation: LeaseOperation?) -> Assessment {
         var assessment = Assessment(operation)
         guard let operation, let key = operation.command.key else { return assessment }
-        // Claims and extensions of the controllers' own leases always keep their high priority. Pins and revokes of these leases are assessed like those of any other lease, because operators can send them too.
+        // Claims and extensions of the controllers' own leases always keep their high priority. Pins and revokes of
+        // these leases are assessed like those of any other lease, because operators can send them too.
         guard !(key.isSingularController && operation.kind.requestsLease) else { return assessment }
         assessment.isDue = false
         assessment.storedResults = self.results.count
         assessment.setResultSeconds(of: operation, now: self.globalTime)
 
         (assessment.addedBytes, assessment.stateBytes) = (self.growth(by: operation.command).bytes, self.bytes)
-        // Count extra bytes for a pin or an unpin, because every replica must copy the lease's list of pins to apply it.
+        // Count extra bytes for a pin or an unpin, because every replica must copy the lease's list of pins to apply
+        // it.
         if operation.kind == .pin || operation.kind == .unpin { assessment.bytes += 16 * self.pins(key).count }
         guard let slot = self.table.slot(of: key) else { return assessment }
         let lease = self.table.leases[slot]
         let isHolder = operation.holder.map { self.table.isHeld(slot, by: $0) } ?? true
         if operation.kind == .revoke || operation.kind == .claim && !isHolder {
-            // To apply this operation, replicas may have to search all candidates for the lease. Count extra bytes, so that fewer such operations fit into one log entry and the entry stays quick to apply.
+            // To apply this operation, replicas may have to search all candidates for the lease. Count extra bytes, so
+            // that fewer such operations fit into one log entry and the entry stays quick to apply.
             assessment.bytes += 8 * (self.table.candidates.byLease[key]?.count ?? 0)
         }
         if !isHolder, case .candidate(_, let holder, _, _, requestsHandover: false) = operation.command,
@@ -93,7 +104,8 @@ extension LeaseState {
         let remaining = self.remaining(lease.end)
         (assessment.operationClass, assessment.remainingMilliseconds) = (.extend, remaining)
         assessment.isSession = key.isSession
-        // A renewal is due when at most three quarters of the granted duration are left. An overloaded cluster grants more than the requested duration, so scale that threshold too. Claims and sessions never get longer grants.
+        // A renewal is due when at most three quarters of the granted duration are left. An overloaded cluster grants
+        // more than the requested duration, so scale that threshold too. Claims and sessions never get longer grants.
         let percent = operation.kind == .extend && !key.isSession ? self.durationPercent : 100
         assessment.isDue = remaining * 400 / 3 / requested <= percent
         if assessment.isDue, lease.token <= self.tokenBySecond.previous.rawValue {
@@ -102,7 +114,8 @@ extension LeaseState {
         return assessment
     }
 
-    /// Returns false if an operation would not change the held lease in `slot`, because the operation is too late, repeated or invalid.
+    /// Returns false if an operation would not change the held lease in `slot`, because the operation is too late,
+    /// repeated or invalid.
     private func canTakeEffect(_ operation: LeaseOperation, on key: LeaseKey, _ slot: Int) -> Bool {
         if case .revoke(_, holder: nil, force: false) = operation.command, self.table.leases[slot].isRevoking {
             return false

@@ -16,10 +16,12 @@ extension AccountID {
 
 /// The batch of operations that one client sent in one request. A single operation is a batch of one.
 package struct LeaseCall: Sendable {
-    /// The operations to perform. If an operation's deadline `notAfter` is zero, the lease manager chooses the deadline.
+    /// The operations to perform. If an operation's deadline `notAfter` is zero, the lease manager chooses the
+    /// deadline.
     package var operations: [LeaseOperation]
     package var account: AccountID
-    /// Identifies the calling program: calls that probably come from the same program have the same number. Nil if the program is unknown.
+    /// Identifies the calling program: calls that probably come from the same program have the same number. Nil if the
+    /// program is unknown.
     package var caller: UInt64?
     /// How long the call may take. Values of more than one minute are shortened to one minute.
     package var timeout: Duration

@@ -1,8 +1,10 @@
 /// What became of one attempt to submit an operation or a read to the leader.
 package enum OperationOutcome: Sendable, Hashable {
-    /// The operation was applied as part of the log entry at `index`. For a read, the result is `nil`, and any controller that has applied this entry can answer the read.
+    /// The operation was applied as part of the log entry at `index`. For a read, the result is `nil`, and any
+    /// controller that has applied this entry can answer the read.
     ///
-    /// The lease manager also returns this case if it denies a claim without asking the leader, because another client holds the lease. `index` is then the last entry that this controller has applied.
+    /// The lease manager also returns this case if it denies a claim without asking the leader, because another client
+    /// holds the lease. `index` is then the last entry that this controller has applied.
     case applied(OperationResult?, index: UInt64)
     /// The operation was not applied, and this submission will not cause it to be applied later.
     case rejected(Rejection)

@@ -10,7 +10,8 @@ package struct IndexedOutcome: Sendable, Hashable {
     }
 }
 
-/// Receives the outcomes of many submitted operations, exactly one outcome per operation. The outcomes of operations in the same log entry usually arrive together.
+/// Receives the outcomes of many submitted operations, exactly one outcome per operation. The outcomes of operations in
+/// the same log entry usually arrive together.
 package final class ReplyReceiver: Sendable {
     fileprivate let receive: @Sendable ([IndexedOutcome]) -> Void
 

@@ -55,7 +55,9 @@ package struct Submission: Sendable {
 }
 
 extension LeaseState {
-    /// Copies the current size of the state and its number of stored results into each claim's assessment. The leader's queue checks its limits against these numbers, and they may have grown while the claim waited to be sent to the leader.
+    /// Copies the current size of the state and its number of stored results into each claim's assessment. The leader's
+    /// queue checks its limits against these numbers, and they may have grown while the claim waited to be sent to the
+    /// leader.
     package func updateSizes(in submissions: inout [Submission]) {
         for index in submissions.indices where submissions[index].assessment.rank == .claim {
             submissions[index].assessment.storedResults = self.results.count

@@ -105,7 +105,8 @@ struct ByteReader {
         guard self.remaining >= count else { throw self.error(.truncated, field) }
         let bytes = UnsafeRawBufferPointer(rebasing: self.bytes[self.offset..<self.offset + count])
         let text = String(decoding: bytes, as: UTF8.self)
-        // `String(decoding:as:)` replaces invalid UTF-8, so the text was valid only if its bytes are unchanged. For raw bytes, this check is much faster than `String(validating:as:)`.
+        // `String(decoding:as:)` replaces invalid UTF-8, so the text was valid only if its bytes are unchanged. For raw
+        // bytes, this check is much faster than `String(validating:as:)`.
         guard text.withBytes(bytes.hasSameBytes) else { throw self.error(.invalidText, field) }
         self.offset += count
         return text

@@ -12,7 +12,8 @@ extension [UInt8] {
         if value < 0x80 { self.append(UInt8(value)) } else { self.append(longVarint: value) }
     }
 
-    /// Appends a number that needs several bytes. Builds them in a temporary buffer first, because one append of several bytes is faster than several appends.
+    /// Appends a number that needs several bytes. Builds them in a temporary buffer first, because one append of
+    /// several bytes is faster than several appends.
     private mutating func append(longVarint value: UInt64) {
         withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 10) { bytes in
             var (rest, last) = (value, 0)
@@ -65,9 +66,11 @@ extension [UInt8] {
 }
 
 extension String {
-    /// Returns this text, or only its beginning if it has more than `longestText` bytes. The result is always valid UTF-8.
+    /// Returns this text, or only its beginning if it has more than `longestText` bytes. The result is always valid
+    /// UTF-8.
     ///
-    /// A shortened name is still longer than `LeaseLimits.nameBytes`. So replicas reject it as invalid, and cannot mistake it for the name of another lease, holder or pin.
+    /// A shortened name is still longer than `LeaseLimits.nameBytes`. So replicas reject it as invalid, and cannot
+    /// mistake it for the name of another lease, holder or pin.
     fileprivate var cutToLongestText: String {
         guard self.utf8.count > [UInt8].longestText else { return self }
         return self.withBytes { bytes in

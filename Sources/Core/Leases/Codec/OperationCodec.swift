@@ -1,10 +1,12 @@
-// An operation is encoded as its id, its deadline `notAfter`, its fencing token (0 if it has none), and its command. A command begins with one byte for its kind.
+// An operation is encoded as its id, its deadline `notAfter`, its fencing token (0 if it has none), and its command. A
+// command begins with one byte for its kind.
 
 extension LeaseOperation {
     /// The size of the shortest encoded operation, in bytes.
     static let shortestEncoding = 22
 
-    /// Appends this operation to `bytes`. It writes no format version, because the enclosing log entry or message has one.
+    /// Appends this operation to `bytes`. It writes no format version, because the enclosing log entry or message has
+    /// one.
     package func encode(into bytes: inout [UInt8]) {
         bytes.append(self.id)
         bytes.append(varint: self.notAfter.milliseconds)

@@ -31,7 +31,8 @@ private struct SnapshotReader {
 
     var bytes: ByteReader
     let version: UInt8
-    /// Maps the fencing token of each session read so far to the session's slot in the lease table. Later leases in the snapshot refer to their session by that token.
+    /// Maps the fencing token of each session read so far to the session's slot in the lease table. Later leases in the
+    /// snapshot refer to their session by that token.
     var sessions: [UInt64: Int] = [:]
     /// The pairs of namespace and model in the snapshot, as keys with an empty name. `isUsed` becomes true when a lease
     /// or a pin with this pair is read.
@@ -147,7 +148,8 @@ private struct SnapshotReader {
             return Candidate(holder: holder, end: .time(time), priority: priority, isStandby: isStandby)
         }
         let token = try self.bytes.varint("session", atMost: state.lastToken.rawValue)
-        // The candidate's session may have ended. In that case, use the slot `.max`. No session has that slot, so the candidacy counts as ended too.
+        // The candidate's session may have ended. In that case, use the slot `.max`. No session has that slot, so the
+        // candidacy counts as ended too.
         let slot = state.table.session(of: holder, model: key.model) ?? .max
         return Candidate(holder: holder, end: .session(slot: slot, token: token), priority: priority, isStandby: false)
     }
@@ -282,7 +284,8 @@ private struct SnapshotReader {
         return name
     }
 
-    /// Reads the key of a lease. It is encoded as an index into `groups`, which gives the namespace and the model, followed by the lease's name.
+    /// Reads the key of a lease. It is encoded as an index into `groups`, which gives the namespace and the model,
+    /// followed by the lease's name.
     private mutating func key() throws(LeaseCodecError) -> LeaseKey {
         let number = Int(truncatingIfNeeded: try self.bytes.varint("group", atMost: UInt64(UInt32.max)))
         try self.bytes.require(number < self.groups.count, "group")

@@ -27,17 +27,20 @@ extension OperationID {
 /// The flags of a lease in a snapshot.
 enum SnapshotFlags {
     static let isRevoking: UInt8 = 1
-    /// Set if the lease lasts as long as a session. The snapshot then contains the session's fencing token instead of the lease's end time.
+    /// Set if the lease lasts as long as a session. The snapshot then contains the session's fencing token instead of
+    /// the lease's end time.
     static let isInSession: UInt8 = 2
     /// Set if the lease has a priority above 0. The priority follows in the next byte.
     static let hasPriority: UInt8 = 4
-    /// Set if the lease is a session to which other leases belong or have belonged. The snapshot then also contains the session's version.
+    /// Set if the lease is a session to which other leases belong or have belonged. The snapshot then also contains the
+    /// session's version.
     static let isSession: UInt8 = 8
     /// Set if the lease is a session that has ended, but whose leases have not all been removed yet.
     static let isEnding: UInt8 = 16
     /// Set if the session has ended because it was revoked.
     static let isSessionRevoked: UInt8 = 32
-    /// Set if the lease was granted to a waiting candidate that has not claimed or extended it since; see `LeaseTable.unconfirmed`.
+    /// Set if the lease was granted to a waiting candidate that has not claimed or extended it since; see
+    /// `LeaseTable.unconfirmed`.
     static let isUnconfirmed: UInt8 = 64
 
     static func all(inVersion version: UInt8) -> UInt8 { version >= 8 ? 127 : 63 }
@@ -56,7 +59,8 @@ extension LeaseState {
     /// that the state can apply log entries in the meantime.
     package func encodedSnapshot() -> [UInt8] {
         var bytes: [UInt8] = []
-        // Reserve more than is usually needed. Unused memory pages cost nothing, whereas an array that outgrows its capacity briefly needs both its old and its new buffer.
+        // Reserve more than is usually needed. Unused memory pages cost nothing, whereas an array that outgrows its
+        // capacity briefly needs both its old and its new buffer.
         bytes.reserveCapacity(
             1_024 + self.bytes + 2_048 * self.history.entries.count + 512 * self.accounts.count + 32
                 * self.results.count

@@ -1,6 +1,9 @@
-// The rules for candidates. A candidate is a client that waits for a held lease. It gets the lease in the same log entry that ends the current holder's tenure.
+// The rules for candidates. A candidate is a client that waits for a held lease. It gets the lease in the same log
+// entry that ends the current holder's tenure.
 //
-// A standby is a candidate whose request has named the current holder's fencing token. Its candidacy is shortened when that holder's tenure ends. So a standby can ask for a long candidacy, and still blocks the lease only briefly if it was killed.
+// A standby is a candidate whose request has named the current holder's fencing token. Its candidacy is shortened when
+// that holder's tenure ends. So a standby can ask for a long candidacy, and still blocks the lease only briefly if it
+// was killed.
 
 extension LeaseState {
     /// Makes a client a candidate for a held lease. A client that already is a candidate keeps its position. Returns
@@ -23,7 +26,9 @@ extension LeaseState {
         var candidate = Candidate(holder: holder, end: limit, priority: priority, isStandby: isStandby)
         if let (index, old) = self.table.candidates.find(holder, for: key) {
             if self.tenureEnd(of: old) != nil {
-                // An earlier request of this client, with a short duration, can arrive late. It must not shorten the client's long candidacy as a standby. Otherwise the candidacy would end early, and the client would lose its position in the queue.
+                // An earlier request of this client, with a short duration, can arrive late. It must not shorten the
+                // client's long candidacy as a standby. Otherwise the candidacy would end early, and the client would
+                // lose its position in the queue.
                 if old.isStandby, case .time(let oldEnd) = old.end, case .time(let newEnd) = limit, newEnd < oldEnd {
                     (candidate.end, candidate.isStandby) = (old.end, true)
                 }
@@ -44,7 +49,8 @@ extension LeaseState {
         return true
     }
 
-    /// Revokes the lease in `slot`, so that a candidate with this `priority` can get it. Does nothing if the lease is pinned, or if its holder has the same or a higher priority.
+    /// Revokes the lease in `slot`, so that a candidate with this `priority` can get it. Does nothing if the lease is
+    /// pinned, or if its holder has the same or a higher priority.
     mutating func requestHandover(of slot: Int, priority: UInt8) {
         let lease = self.table.leases[slot]
         if priority > lease.priority, !lease.isRevoking, !lease.isPinned { self.markRevoking(slot) }
@@ -55,7 +61,8 @@ extension LeaseState {
     mutating func grantToBestCandidate(_ key: LeaseKey) {
         guard self.table.candidates.count > 0 else { return }
         self.removeEndedCandidacies(for: key)
-        // Standbys that were killed could get the lease one after another. Make the candidacies of all standbys end by the same time, so that together they block the lease only briefly.
+        // Standbys that were killed could get the lease one after another. Make the candidacies of all standbys end by
+        // the same time, so that together they block the lease only briefly.
         let latestEnd = self.globalTime.advanced(byMilliseconds: LeaseLimits.standbyGrantMilliseconds)
         self.table.candidates.shortenStandbys(of: key, to: latestEnd.milliseconds)
         let best = self.table.candidates.byLease[key]?.enumerated().max { $0.element.priority < $1.element.priority }
@@ -76,7 +83,8 @@ extension LeaseState {
         switch candidate.end {
         case .time(let end): return end > self.globalTime.milliseconds ? .time(end) : nil
         case .session(let slot, let token):
-            // Compare the fencing token, because the slot may now contain a later session. The candidacy ends with its original session, even if the later one has the same name.
+            // Compare the fencing token, because the slot may now contain a later session. The candidacy ends with its
+            // original session, even if the later one has the same name.
             let exists = slot < self.table.leases.count && self.table.leases[slot].token == token
             return exists && self.table.isOpenSession(slot) ? .session(slot) : nil
         }
@@ -96,7 +104,8 @@ extension LeaseState {
         let keys = self.table.candidates.byLease.compactMap { key, all in
             all.contains { self.tenureEnd(of: $0) == nil } ? key : nil
         }
-        // One log entry removes only a limited number of candidacies. Sort the keys, so that all replicas remove the same ones.
+        // One log entry removes only a limited number of candidacies. Sort the keys, so that all replicas remove the
+        // same ones.
         let hashes = keys.map(\.stableHash)
         let order = keys.indices.sorted { hashes[$0] == hashes[$1] ? keys[$0] < keys[$1] : hashes[$0] < hashes[$1] }
         let smallestCount = self.table.candidates.count - LeaseLimits.expiriesPerBatch

@@ -54,7 +54,8 @@ extension LeaseState {
         return .stored(outcome)
     }
 
-    /// Grants the lease if it is free. If it is held, treats the claim as an extension, which succeeds only for the current holder.
+    /// Grants the lease if it is free. If it is held, treats the claim as an extension, which succeeds only for the
+    /// current holder.
     private mutating func claim(
         _ key: LeaseKey,
         _ slot: Int?,
@@ -72,13 +73,15 @@ extension LeaseState {
         return StoredOutcome(.granted, token: self.lastToken.rawValue)
     }
 
-    /// Extends a lease for its holder. The lease keeps its fencing token and the value that its holder has published. It is never shortened.
+    /// Extends a lease for its holder. The lease keeps its fencing token and the value that its holder has published.
+    /// It is never shortened.
     private mutating func extend(_ slot: Int, for holder: Holder, milliseconds: UInt64) -> StoredOutcome {
         let lease = self.table.leases[slot]
         guard self.table.isHeld(slot, by: holder) else { return StoredOutcome(.held, token: lease.token) }
         guard !lease.isRevoking else { return StoredOutcome(.revoking) }
         guard !self.table.isEndingSession(slot) else { return StoredOutcome(.notHeld) }
-        // The duration 0 asks to tie the lease to the holder's session. Reject that if the holder already has the lease with a time limit of its own.
+        // The duration 0 asks to tie the lease to the holder's session. Reject that if the holder already has the lease
+        // with a time limit of its own.
         if milliseconds == 0, !lease.isInSession { return StoredOutcome(.noSession) }
         self.table.confirm(slot)
         self.extensionSlack.record(Double(self.remaining(self.table.endTime(of: slot))) / 1_000)
@@ -86,7 +89,9 @@ extension LeaseState {
         return StoredOutcome(.granted, token: lease.token)
     }
 
-    /// Returns the duration to grant for an extension, in milliseconds. During an overload, it is longer than requested, so that holders extend less often. Sessions and the controllers' own leases always get the requested duration.
+    /// Returns the duration to grant for an extension, in milliseconds. During an overload, it is longer than
+    /// requested, so that holders extend less often. Sessions and the controllers' own leases always get the requested
+    /// duration.
     private func grantedDuration(of key: LeaseKey, requested: UInt64) -> UInt64 {
         guard self.durationPercent > 100, !key.isSession, !key.isSingularController else { return requested }
         return min(requested * UInt64(self.durationPercent) / 100, LeaseLimits.longest)
@@ -101,7 +106,8 @@ extension LeaseState {
         return StoredOutcome(.revoked)
     }
 
-    /// Revokes a lease for an operator. The holder keeps the lease until its granted time has passed, and then loses it even if it is pinned. With `force`, the lease ends immediately.
+    /// Revokes a lease for an operator. The holder keeps the lease until its granted time has passed, and then loses it
+    /// even if it is pinned. With `force`, the lease ends immediately.
     private mutating func revokeAsOperator(_ slot: Int?, force: Bool) -> StoredOutcome {
         guard let slot else { return StoredOutcome(.notHeld) }
         guard force || self.table.endTime(of: slot) < self.globalTime.milliseconds else {

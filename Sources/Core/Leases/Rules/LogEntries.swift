@@ -39,7 +39,9 @@ extension LeaseState {
         self.apply(try LeaseBatch(decoding: bytes), answering: answering)
     }
 
-    /// Raises `lastToken` in a new cluster to the number of microseconds since 1970. An earlier cluster may have been started from the same initial files. Starting from the date keeps this cluster from issuing the same fencing tokens again.
+    /// Raises `lastToken` in a new cluster to the number of microseconds since 1970. An earlier cluster may have been
+    /// started from the same initial files. Starting from the date keeps this cluster from issuing the same fencing
+    /// tokens again.
     ///
     /// - Parameter date: the leader's wall clock, in milliseconds since 1970.
     private mutating func startTokens(at date: UInt64) {
@@ -63,7 +65,9 @@ extension LeaseState {
         }
         self.results.removeExpired(now: now)
         self.table.advance(to: now)
-        // First remove the remaining leases of sessions that ended in earlier log entries. A replica that has restored a snapshot has these sessions in its expiry queue again, unlike the other replicas. Handling them before the queue makes all replicas end leases in the same order.
+        // First remove the remaining leases of sessions that ended in earlier log entries. A replica that has restored
+        // a snapshot has these sessions in its expiry queue again, unlike the other replicas. Handling them before the
+        // queue makes all replicas end leases in the same order.
         self.continueEndingSessions()
         while self.events.count < LeaseLimits.expiriesPerBatch, let slot = self.table.firstExpired(before: now) {
             precondition(

@@ -1,4 +1,5 @@
-// The rules that apply each operation at most once. The state stores the outcome under the operation's id until some time after the operation's deadline, `notAfter`. A repeated operation gets the stored outcome.
+// The rules that apply each operation at most once. The state stores the outcome under the operation's id until some
+// time after the operation's deadline, `notAfter`. A repeated operation gets the stored outcome.
 
 extension LeaseState {
     /// The result of an operation, and whether it is stored.
@@ -22,7 +23,9 @@ extension LeaseState {
             return .stored(known.outcome)
         }
         guard notAfter >= self.globalTime else {
-            // The operation's deadline has passed. If an earlier outcome may already have been removed, return `forgotten`. But a late `resolve` always gets `expired`, because its client would mistake `forgotten` for the outcome of the operation that it asks about.
+            // The operation's deadline has passed. If an earlier outcome may already have been removed, return
+            // `forgotten`. But a late `resolve` always gets `expired`, because its client would mistake `forgotten` for
+            // the outcome of the operation that it asks about.
             return .unstored(
                 operation.kind == .resolve || self.isStillStored(notAfter) ? .expired : .resolved(.forgotten)
             )
@@ -42,7 +45,8 @@ extension LeaseState {
         return decision
     }
 
-    /// Returns the id under which an outcome is stored. It combines the operation id with the model, so that the ids of clients in different models do not collide.
+    /// Returns the id under which an outcome is stored. It combines the operation id with the model, so that the ids of
+    /// clients in different models do not collide.
     private func storedID(_ id: OperationID, model: String?) -> OperationID {
         var mask = StableHash()
         mask.combine(self.salt)
@@ -122,7 +126,9 @@ extension LeaseState {
         case .unstored(let result): return result
         case .stored(let outcome):
             let result = self.result(outcome, operation.command.key.flatMap(self.table.slot(of:)))
-            // The state no longer stores the holder of a lease that has ended, so the grant's holder can be empty. Fill in the holder that the operation names. That is correct, because only the holder itself can get the result `granted`.
+            // The state no longer stores the holder of a lease that has ended, so the grant's holder can be empty. Fill
+            // in the holder that the operation names. That is correct, because only the holder itself can get the
+            // result `granted`.
             guard case .granted(var grant) = result, grant.holder.text.isEmpty, let holder = operation.holder else {
                 return result
             }
@@ -165,7 +171,8 @@ extension LeaseState {
 }
 
 extension LeaseOperation {
-    /// A hash of the command and its fencing token. It is used to detect that a client has sent two different operations with the same id.
+    /// A hash of the command and its fencing token. It is used to detect that a client has sent two different
+    /// operations with the same id.
     fileprivate var fingerprint: UInt32 {
         var bytes: [UInt8] = []
         bytes.reserveCapacity(self.approximateBytes)

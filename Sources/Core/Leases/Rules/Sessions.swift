@@ -1,4 +1,5 @@
-// The rules for ending a session, which is a lease on which other leases depend. All of these leases end with the session, except pinned ones.
+// The rules for ending a session, which is a lease on which other leases depend. All of these leases end with the
+// session, except pinned ones.
 
 import HeapModule
 
@@ -8,7 +9,9 @@ extension LeaseState {
         self.continueEndingSessions()
     }
 
-    /// Ends the leases of sessions that have ended, and then these sessions themselves. Stops when the current log entry has produced `LeaseLimits.expiriesPerBatch` events. The next entry continues the work, and the remaining leases already count as free in the meantime.
+    /// Ends the leases of sessions that have ended, and then these sessions themselves. Stops when the current log
+    /// entry has produced `LeaseLimits.expiriesPerBatch` events. The next entry continues the work, and the remaining
+    /// leases already count as free in the meantime.
     mutating func continueEndingSessions() {
         while self.events.count < LeaseLimits.expiriesPerBatch, let session = self.table.endingSessions.min {
             let isRevoked = self.table.sessions[session.slot]?.isRevoked == true
@@ -38,7 +41,9 @@ extension LeaseState {
         }
     }
 
-    /// Call this when a lease is taken away from its holder. If the lease is in a session, this increases the session's version. The holder sees the new version when it extends the session, and then checks its leases; see `SessionRecord.version`.
+    /// Call this when a lease is taken away from its holder. If the lease is in a session, this increases the session's
+    /// version. The holder sees the new version when it extends the session, and then checks its leases; see
+    /// `SessionRecord.version`.
     mutating func changeSessionVersion(afterLossOf slot: Int) {
         guard let session = self.table.leases[slot].session else { return }
         self.lastToken.rawValue += 1

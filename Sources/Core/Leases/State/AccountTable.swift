@@ -13,9 +13,11 @@ package enum Role: String, Sendable, CaseIterable, Codable {
 package enum StoredAccount: Sendable, Hashable, Codable {
     /// `models` are the numbers of the models that the account can use, beginning with its default model.
     case active(Role, tokenHash: String, models: [UInt64])
-    /// Marks an administrator as removed. A controller's `cluster.json` may still list the administrator, and this record overrides that file.
+    /// Marks an administrator as removed. A controller's `cluster.json` may still list the administrator, and this
+    /// record overrides that file.
     ///
-    /// The case has a second use. Stored under a reserved name that is derived from an address, it records that the controller at that address was removed from the cluster.
+    /// The case has a second use. Stored under a reserved name that is derived from an address, it records that the
+    /// controller at that address was removed from the cluster.
     case removedAdministrator
 
     var tokenHash: String? { if case .active(_, let hash, _) = self { hash } else { nil } }
@@ -34,7 +36,8 @@ package struct StoredModel: Sendable, Hashable, Codable {
     /// Identifies the model in the `models` of an account. The first model has the number 0. A number is never used
     /// again, so access to a removed model does not apply to a new model.
     package var number: UInt64
-    /// The last fencing token issued before this model was created. Histories and watches show only larger tokens, which hides the tenures of a removed model with the same UUID.
+    /// The last fencing token issued before this model was created. Histories and watches show only larger tokens,
+    /// which hides the tenures of a removed model with the same UUID.
     package var tokensAbove: UInt64
 
     package init(uuid: String, number: UInt64, tokensAbove: UInt64) {
@@ -64,7 +67,8 @@ package struct AccountTable: Sendable, Hashable, Codable {
         self.oldTokens = try fields.decodeIfPresent([String: OldToken].self, forKey: .oldTokens) ?? [:]
     }
 
-    /// Sets or removes an account. If that changes the account's secret token, a previous token that was still valid after a rotation becomes invalid too.
+    /// Sets or removes an account. If that changes the account's secret token, a previous token that was still valid
+    /// after a rotation becomes invalid too.
     mutating func setAccount(_ name: String, to account: StoredAccount?) {
         let keepsToken = self.accounts[name]?.tokenHash.map { account?.tokenHash?.hasSameBytes(as: $0) == true }
         if keepsToken != true { self.oldTokens[name] = nil }

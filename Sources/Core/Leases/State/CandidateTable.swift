@@ -3,7 +3,8 @@ struct Candidate: Sendable {
     /// When the candidacy ends. If the candidate gets the lease, this also becomes the end of the lease.
     enum End: Sendable {
         case time(UInt64)
-        /// The candidacy ends with the session in `slot`. The fencing token distinguishes that session from a later one in the same slot.
+        /// The candidacy ends with the session in `slot`. The fencing token distinguishes that session from a later one
+        /// in the same slot.
         case session(slot: Int, token: UInt64)
     }
 
@@ -15,7 +16,8 @@ struct Candidate: Sendable {
     let holderHash: Int
     var end: End
     let priority: UInt8
-    /// Whether the candidacy is shortened when the lease's current holder loses or releases it; see `LeaseCommand.candidate`.
+    /// Whether the candidacy is shortened when the lease's current holder loses or releases it; see
+    /// `LeaseCommand.candidate`.
     var isStandby: Bool
 
     init(holder: Holder, end: End, priority: UInt8, isStandby: Bool) {
@@ -64,7 +66,8 @@ struct CandidateTable: Sendable {
         self.byLease[key]?[index] = candidate
     }
 
-    /// Turns the standbys for a lease into ordinary candidates, and shortens their candidacies so that they end by `time`.
+    /// Turns the standbys for a lease into ordinary candidates, and shortens their candidacies so that they end by
+    /// `time`.
     mutating func shortenStandbys(of key: LeaseKey, to time: UInt64) {
         guard var all = self.byLease.removeValue(forKey: key) else { return }
         for index in all.indices where all[index].isStandby {

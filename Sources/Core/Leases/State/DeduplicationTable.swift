@@ -15,7 +15,9 @@ struct DeduplicationTable: Sendable {
     struct Entry: Hashable, Sendable {
         var id: OperationID
         var outcome: StoredOutcome
-        /// A hash of the command. If an operation arrives with the same id but another fingerprint, a client has used the id for two different commands. The hash is 0 for the outcome `never`, which is stored without the command ever having arrived.
+        /// A hash of the command. If an operation arrives with the same id but another fingerprint, a client has used
+        /// the id for two different commands. The hash is 0 for the outcome `never`, which is stored without the
+        /// command ever having arrived.
         var fingerprint: UInt32
         /// Identifies the interval in which the outcome expires. To save memory, this contains only the lower 16 bits
         /// of the interval's number.
@@ -40,7 +42,8 @@ struct DeduplicationTable: Sendable {
 
     /// The maximum number of stored outcomes. It must be the same on all replicas. Only tests change it.
     var limit = LeaseLimits.storedResults
-    /// For each `ResultPriority`, a global time in milliseconds. An operation with that priority is rejected if its deadline `notAfter` is at or before this time; `reject` explains why.
+    /// For each `ResultPriority`, a global time in milliseconds. An operation with that priority is rejected if its
+    /// deadline `notAfter` is at or before this time; `reject` explains why.
     private(set) var rejectedUntil = [UInt64](repeating: 0, count: ResultPriority.allCases.count)
     private(set) var count = 0
     private var blocks: [Block] = []
@@ -83,7 +86,8 @@ struct DeduplicationTable: Sendable {
         self.count += 1
     }
 
-    /// Keeps the outcome of an operation for longer if the new deadline `notAfter` is later than the previous one. A client can repeat an operation with a later deadline, and the table must recognize the operation until then.
+    /// Keeps the outcome of an operation for longer if the new deadline `notAfter` is later than the previous one. A
+    /// client can repeat an operation with a later deadline, and the table must recognize the operation until then.
     mutating func prolong(_ id: OperationID, to notAfter: UInt64) {
         guard let position = self.position(of: id) else { return }
         let interval = Self.lastInterval(notAfter)

@@ -10,7 +10,8 @@ import HeapModule
 /// The queue stores the slots of leases in `LeaseTable`, not the leases themselves. For this reason, its methods have
 /// the leases of the table as an argument.
 struct ExpiryQueue: Sendable {
-    /// A lease that is about to expire, because its interval of global time has begun. `end` is the end that the lease had when it was added to `due`.
+    /// A lease that is about to expire, because its interval of global time has begun. `end` is the end that the lease
+    /// had when it was added to `due`.
     private struct Due: Comparable, Sendable {
         var end: UInt64
         var token: UInt64
@@ -121,7 +122,8 @@ struct ExpiryQueue: Sendable {
     }
 }
 
-/// Refers to a lease by its slot in `LeaseTable`. When a lease has ended, its slot can be reused for another lease. To detect this, the ticket also contains the lower 32 bits of the lease's fencing token.
+/// Refers to a lease by its slot in `LeaseTable`. When a lease has ended, its slot can be reused for another lease. To
+/// detect this, the ticket also contains the lower 32 bits of the lease's fencing token.
 struct LeaseTicket: Sendable {
     var slot: UInt32
     private var token: UInt32

@@ -45,7 +45,8 @@ package struct LeaseHistory: Sendable {
     /// How many entries are kept when the history is full and old entries are removed.
     private static let keptEntries = LeaseLimits.historyEntries * 3 / 4
 
-    /// Whether entries of `model` may have been removed to make space. Each model gets an equal share of a full history, so a model with fewer entries than its share has lost none.
+    /// Whether entries of `model` may have been removed to make space. Each model gets an equal share of a full
+    /// history, so a model with fewer entries than its share has lost none.
     package func mayLackEntries(of model: String) -> Bool {
         guard self.entries.count > Self.keptEntries else { return false }
         let counts = Dictionary(self.entries.lazy.map { ($0.event.key.model, 1) }, uniquingKeysWith: +)
@@ -57,14 +58,17 @@ package struct LeaseHistory: Sendable {
         self.entries.append(Entry(event: event, date: date, isRelease: isRelease))
     }
 
-    /// Removes entries until `keptEntries` remain. Each model can keep an equal number of entries. Within a model, this first keeps the latest tenure of each lease, then the second latest, and so on.
+    /// Removes entries until `keptEntries` remain. Each model can keep an equal number of entries. Within a model, this
+    /// first keeps the latest tenure of each lease, then the second latest, and so on.
     private mutating func makeSpace() {
         var counts: [UInt64: Int] = [:]
         var models: [String: [(depth: Int, index: Int)]] = [:]
         for index in self.entries.indices.reversed() {
             let key = self.entries[index].event.key
             let hash = key.stableHash
-            // Count the newer tenures of the same lease. Each tenure has two entries, its start and its end. Rank sessions last: each session has a new name, so it would otherwise always be kept as the latest tenure of its lease.
+            // Count the newer tenures of the same lease. Each tenure has two entries, its start and its end. Rank
+            // sessions last: each session has a new name, so it would otherwise always be kept as the latest tenure of
+            // its lease.
             models[key.model, default: []].append((key.isSession ? .max : counts[hash, default: 0] / 2, index))
             counts[hash, default: 0] += 1
         }

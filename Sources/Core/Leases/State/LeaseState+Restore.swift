@@ -1,7 +1,9 @@
 extension LeaseState {
     /// Returns the initial state for a new cluster that is restored from a backup of this state.
     ///
-    /// Leases keep their holders and their remaining time, but get new fencing tokens, because the old cluster may have issued larger tokens after the backup. Pins and accounts are kept. Sessions, candidates, the accounts' previous secret tokens and the outcomes of operations are dropped.
+    /// Leases keep their holders and their remaining time, but get new fencing tokens, because the old cluster may have
+    /// issued larger tokens after the backup. Pins and accounts are kept. Sessions, candidates, the accounts' previous
+    /// secret tokens and the outcomes of operations are dropped.
     ///
     /// - Parameters:
     ///   - tokensAbove: all new fencing tokens will be larger than this one, and than all fencing tokens of this state.

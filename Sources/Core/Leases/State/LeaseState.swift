@@ -17,11 +17,14 @@ package struct LeaseState: Sendable {
     var results = DeduplicationTable()
     package internal(set) var history = LeaseHistory()
     package internal(set) var accounts = AccountTable()
-    /// A number that differs between clusters. A client that watches leases gets its position (the cursor) as a log index plus this number. So a cursor from an earlier cluster is not mistaken for a position in this cluster.
+    /// A number that differs between clusters. A client that watches leases gets its position (the cursor) as a log
+    /// index plus this number. So a cursor from an earlier cluster is not mistaken for a position in this cluster.
     package internal(set) var cursorBase: UInt64 = 0
-    /// A secret random number that is mixed into the ids of stored outcomes. Without it, a client could choose an operation id that collides with an id in another model.
+    /// A secret random number that is mixed into the ids of stored outcomes. Without it, a client could choose an
+    /// operation id that collides with an id in another model.
     var salt: UInt64 = 0
-    /// Whether a candidate that gets a lease must claim or extend it before pins protect it. This depends on the version of the log entry that is being applied; see `LeaseTable.unconfirmed`.
+    /// Whether a candidate that gets a lease must claim or extend it before pins protect it. This depends on the
+    /// version of the log entry that is being applied; see `LeaseTable.unconfirmed`.
     var grantsNeedConfirmation = false
     /// The events of the log entry that is being applied. Empty between entries.
     var events: [LeaseEvent] = []
@@ -30,11 +33,15 @@ package struct LeaseState: Sendable {
     /// Statistics about extensions: how much time was left when a lease was extended, in seconds. Each controller
     /// collects its own values, and snapshots do not contain them.
     package internal(set) var extensionSlack = Distribution(bounds: Distribution.leaseSeconds)
-    /// The leases that the latest log entry has revoked, but that their holders keep until the granted time has passed. For a lease in a session, this lists the session instead. Snapshots omit this property.
+    /// The leases that the latest log entry has revoked, but that their holders keep until the granted time has passed.
+    /// For a lease in a session, this lists the session instead. Snapshots omit this property.
     package internal(set) var newlyRevoking: [LeaseKey] = []
-    /// The duration to grant for extensions, in percent of the requested duration. It comes from the latest log entry with operations. Snapshots do not contain it.
+    /// The duration to grant for extensions, in percent of the requested duration. It comes from the latest log entry
+    /// with operations. Snapshots do not contain it.
     var durationPercent = 100
-    /// The values of `lastToken` at the beginning of the current and of the previous second of global time. A lease whose fencing token is larger than `previous` was granted only a moment ago. Snapshots do not contain these values.
+    /// The values of `lastToken` at the beginning of the current and of the previous second of global time. A lease
+    /// whose fencing token is larger than `previous` was granted only a moment ago. Snapshots do not contain these
+    /// values.
     var tokenBySecond = (current: FencingToken(0), previous: FencingToken(0))
 
     /// Creates the state that a new cluster has before the first log entry. All fencing tokens of the cluster will be
@@ -130,11 +137,16 @@ extension LeaseState {
     /// All held leases, sorted by key.
     package var allLeases: [(LeaseKey, Lease)] { self.list(limit: .max) }
 
-    /// Returns up to `limit` held leases, sorted by key. The other arguments select leases by their namespace, their model and the beginning of their name (`prefix`). With `after`, only leases with a larger key are returned.
+    /// Returns up to `limit` held leases, sorted by key. The other arguments select leases by their namespace, their
+    /// model and the beginning of their name (`prefix`). With `after`, only leases with a larger key are returned.
     ///
-    /// The running time is proportional to the size of the result, plus one binary search for each namespace of the model. For a long list, call this on a `frozen` copy in another thread, so that this state can apply log entries in the meantime.
+    /// The running time is proportional to the size of the result, plus one binary search for each namespace of the
+    /// model. For a long list, call this on a `frozen` copy in another thread, so that this state can apply log entries
+    /// in the meantime.
     ///
-    /// `search` selects leases whose name or holder contains that text, which can require reading all leases of the model. This method then calls `shouldStop` regularly, and returns an incomplete list if `shouldStop` returns true.
+    /// `search` selects leases whose name or holder contains that text, which can require reading all leases of the
+    /// model. This method then calls `shouldStop` regularly, and returns an incomplete list if `shouldStop` returns
+    /// true.
     package func list(
         namespace: String? = nil,
         model: String? = nil,

@@ -46,7 +46,8 @@ struct LeaseRecord: Sendable {
         get { self.word & Self.revoking != 0 }
         set { self.set(Self.revoking, newValue) }
     }
-    /// Whether a pin keeps the lease from expiring. This is false for the leases in `LeaseTable.unconfirmed`, even if they have pins.
+    /// Whether a pin keeps the lease from expiring. This is false for the leases in `LeaseTable.unconfirmed`, even if
+    /// they have pins.
     var isPinned: Bool {
         get { self.word & Self.pinned != 0 }
         set { self.set(Self.pinned, newValue) }
@@ -93,9 +94,12 @@ struct LeaseTable: Sendable {
     private(set) var pinnedKeysByModel: [String: Set<LeaseKey>] = [:]
     /// The number of pins of all leases together.
     private(set) var pinCount = 0
-    /// The slots of unconfirmed leases. A lease is unconfirmed if it was granted to a waiting candidate, and that candidate has not claimed or extended it since. The candidate's process may have died, so pins do not keep such a lease from expiring.
+    /// The slots of unconfirmed leases. A lease is unconfirmed if it was granted to a waiting candidate, and that
+    /// candidate has not claimed or extended it since. The candidate's process may have died, so pins do not keep such
+    /// a lease from expiring.
     private(set) var unconfirmed: Set<Int> = []
-    /// The sessions on which other leases depend. A session is itself a lease, and the dictionary's key is the slot of that lease.
+    /// The sessions on which other leases depend. A session is itself a lease, and the dictionary's key is the slot of
+    /// that lease.
     private(set) var sessions: [Int: SessionRecord] = [:]
     /// The sessions that have ended but may still contain leases.
     private(set) var endingSessions = Heap<EndingSession>()
@@ -273,7 +277,8 @@ struct LeaseTable: Sendable {
     /// Whether leases can be added to the session in `slot`.
     func isOpenSession(_ slot: Int) -> Bool { !self.leases[slot].isRevoking && !self.isEndingSession(slot) }
 
-    /// Returns the slot of a holder's session, which is the lease named after `holder.instance`. Returns nil if the session has ended, if an operator has revoked it, or if the holder has no instance.
+    /// Returns the slot of a holder's session, which is the lease named after `holder.instance`. Returns nil if the
+    /// session has ended, if an operator has revoked it, or if the holder has no instance.
     func session(of holder: Holder, model: String) -> Int? {
         guard let instance = holder.instance,
             let slot = self.slot(of: LeaseKey(namespace: LeaseNamespace.session, model: model, name: instance))
@@ -289,7 +294,8 @@ struct LeaseTable: Sendable {
         return session
     }
 
-    /// Returns the version of the session in `slot`, or of the session to which the lease in `slot` belongs. Returns 0 if there is no such session, or if the session has never contained a lease.
+    /// Returns the version of the session in `slot`, or of the session to which the lease in `slot` belongs. Returns 0
+    /// if there is no such session, or if the session has never contained a lease.
     func sessionVersion(of slot: Int) -> UInt64 {
         let lease = self.leases[slot]
         return self.sessions[lease.isInSession ? Int(lease.end) : slot]?.version ?? 0
@@ -315,7 +321,8 @@ struct LeaseTable: Sendable {
 
     mutating func newestLease(inSession slot: Int) -> Int? { self.sessions[slot]?.newest(inSession: slot, self.leases) }
 
-    /// Removes the first of the `endingSessions`, which must not contain leases any more. The lease that represents the session itself stays in the table.
+    /// Removes the first of the `endingSessions`, which must not contain leases any more. The lease that represents the
+    /// session itself stays in the table.
     mutating func removeEndedSession() {
         if let session = self.endingSessions.popMin() { self.sessions[session.slot] = nil }
     }

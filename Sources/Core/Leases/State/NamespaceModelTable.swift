@@ -46,7 +46,8 @@ struct NamespaceModelTable: Sendable {
         self.free.append(number)
     }
 
-    /// Returns the pairs of namespace and model that match the arguments, in sorted order. A `nil` argument matches everything. If both arguments are set, their pair is returned even if no lease uses it.
+    /// Returns the pairs of namespace and model that match the arguments, in sorted order. A `nil` argument matches
+    /// everything. If both arguments are set, their pair is returned even if no lease uses it.
     func pairs(namespace: String?, model: String?) -> [LeaseKey] {
         if let namespace, let model { return [LeaseKey(namespace: namespace, model: model, name: "")] }
         let numbers = model.map { Array(self.numbersByModel[$0] ?? []) } ?? self.sortedNumbers

@@ -50,7 +50,8 @@ struct SortedSlots: Sendable {
     @inline(__always)
     func position(_ isBefore: (Int) -> Bool) -> Position {
         guard !self.leaves.isEmpty else { return (0, 0) }
-        // First try the position after the last change. `last` may be outdated, so check that the wanted key lies between the keys before and after that position.
+        // First try the position after the last change. `last` may be outdated, so check that the wanted key lies
+        // between the keys before and after that position.
         let (last, next) = (self.last, self.last.index + 1)
         if last.leaf < self.leaves.count, next <= self.leaves[last.leaf].count,
             isBefore(Int(self.leaves[last.leaf][last.index])),

@@ -27,10 +27,12 @@ package struct Usage: Sendable, Hashable, AdditiveArithmetic {
     }
 }
 
-/// How many leases, pins and bytes each user has in each model. `Holder.owner(of:)` determines the user. Snapshots do not contain this table, because it is rebuilt when a snapshot is read.
+/// How many leases, pins and bytes each user has in each model. `Holder.owner(of:)` determines the user. Snapshots do
+/// not contain this table, because it is rebuilt when a snapshot is read.
 struct UsageTable: Sendable {
     private(set) var bytes = 0
-    /// The usage of each user in each model. The dictionary's key is a hash of both names, which needs less memory than the names.
+    /// The usage of each user in each model. The dictionary's key is a hash of both names, which needs less memory than
+    /// the names.
     private var byOwner: [Int: Usage] = [:]
 
     private static func key(_ name: String, _ model: String) -> Int {
@@ -57,7 +59,8 @@ extension LeaseState {
     /// The size of all leases, candidacies and pins.
     package var bytes: Int { self.table.usage.bytes + self.table.candidates.usage.bytes }
 
-    /// Returns the leases, pins and bytes that a user has in these models. `name` is any holder name of that user. A candidacy that has ended is usually counted for up to one more second.
+    /// Returns the leases, pins and bytes that a user has in these models. `name` is any holder name of that user. A
+    /// candidacy that has ended is usually counted for up to one more second.
     package func usage(of name: String, in models: [String]) -> Usage {
         models.reduce(.zero) { $0 + self.table.usage[name, $1] + self.table.candidates.usage[name, $1] }
     }
@@ -69,7 +72,8 @@ extension LeaseState {
             let new = Usage(leases: 1, bytes: Usage.bytes(of: key, holder.text))
             guard let slot = self.table.slot(of: key), !self.hasEnded(slot) else { return new }
             guard case .candidate = command, !self.table.isHeld(slot, by: holder) else {
-                // The lease is held now, but a revoke can free it before this claim is applied. The claimant's name then replaces the current holder's, so the state grows by the difference in length.
+                // The lease is held now, but a revoke can free it before this claim is applied. The claimant's name
+                // then replaces the current holder's, so the state grows by the difference in length.
                 let current = self.table.names.withTexts(at: self.table.leases[slot].names) { $1.count }
                 return Usage(bytes: max(holder.text.utf8.count - current, 0))
             }

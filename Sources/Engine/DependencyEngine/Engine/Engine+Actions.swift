@@ -22,7 +22,9 @@ extension Engine {
             case .cancel(let id): self.slots[id].handle?.cancel()
             case .abandon(let id), .ended(let id):
                 if let handle = self.slots[id].handle.take() {
-                    // Stop waiting for this worker before the leases that it works under are ended; see `Coverage`. This affects only an abandoned worker, because a worker that has ended has already removed itself.
+                    // Stop waiting for this worker before the leases that it works under are ended; see `Coverage`.
+                    // This affects only an abandoned worker, because a worker that has ended has already removed
+                    // itself.
                     for coverage in handle.coverages { coverage.abandon(handle) }
                     self.ended.workers.append(handle)
                 }
@@ -115,7 +117,8 @@ extension Engine {
         let engineEvent = self.machine.engineEvent(from: event)
         var lines: [FlightLine] = []
         if mayHaveLines, event.kind == .failed || engineEvent.error != nil, let id = event.manifold {
-            // The log lines that were recorded before the failure are in the worker's handle. Look in both places, because the worker either still runs or has just ended.
+            // The log lines that were recorded before the failure are in the worker's handle. Look in both places,
+            // because the worker either still runs or has just ended.
             for case let handle? in [self.ended.workers.last, self.slots[id].handle]
             where handle.id == id && handle.generation == event.generation {
                 lines = handle.log.takeLines()

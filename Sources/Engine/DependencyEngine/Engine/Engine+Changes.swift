@@ -1,6 +1,7 @@
 import HoldfastUtilities
 
-// All changes of the graph take two steps. `EngineMachine` first checks the change and returns a `GraphPlan`. Then `apply` carries out the whole plan at once.
+// All changes of the graph take two steps. `EngineMachine` first checks the change and returns a `GraphPlan`. Then
+// `apply` carries out the whole plan at once.
 extension Engine {
     /// Adds the manifolds of a graph. If the engine is running, it starts them in dependency order.
     ///
@@ -17,9 +18,12 @@ extension Engine {
     /// - Throws: `InstallError`, like the method that takes a `Graph`.
     public func install(_ manifolds: [Manifold]) throws(InstallError) { try self.install(Graph(manifolds)) }
 
-    /// Installs the manifolds of `graph` under a name prefix, such as `tenants/north`. If the prefix is already installed, adds, removes and restarts its workers so that they match `graph`. Does not wait for the workers.
+    /// Installs the manifolds of `graph` under a name prefix, such as `tenants/north`. If the prefix is already
+    /// installed, adds, removes and restarts its workers so that they match `graph`. Does not wait for the workers.
     ///
-    /// Workers whose inputs and settings have not changed keep running. Nested prefixes that were installed by other calls stay as they are. If `graph` declares a nested prefix that is not valid, only that prefix keeps its old workers; see `GraphChanges.rejected`.
+    /// Workers whose inputs and settings have not changed keep running. Nested prefixes that were installed by other
+    /// calls stay as they are. If `graph` declares a nested prefix that is not valid, only that prefix keeps its old
+    /// workers; see `GraphChanges.rejected`.
     ///
     /// A prefix of the main graph or of a plugin cannot be updated.
     ///
@@ -55,7 +59,8 @@ extension Engine {
     /// Removes a manifold, or a prefix with everything that its declaration contains, and waits until their workers
     /// have ended.
     ///
-    /// The caller may be one of the removed workers, or may use the value of such a worker in `withValue`. Waiting would then deadlock, so this method returns while the removed workers still run.
+    /// The caller may be one of the removed workers, or may use the value of such a worker in `withValue`. Waiting
+    /// would then deadlock, so this method returns while the removed workers still run.
     ///
     /// - Throws: `InstallError` for an unknown name, and for a prefix of the main graph or of a plugin.
     ///   `EngineError.failedStops` if a worker does not stop cleanly. That worker is still removed.
@@ -81,7 +86,8 @@ extension Engine {
         if !problems.isEmpty { throw EngineError.failedStops(problems) }
     }
 
-    /// The workers that cannot end before the current task continues: the worker that runs the task, and the workers whose values the task uses in `withValue`.
+    /// The workers that cannot end before the current task continues: the worker that runs the task, and the workers
+    /// whose values the task uses in `withValue`.
     private var workersDelayedByCaller: [ManifoldID] {
         let logs = Self.borrowed.map(\.log) + [WorkerContext.current?.log].compactMap(\.self)
         return logs.compactMap { log in
@@ -89,7 +95,8 @@ extension Engine {
         }
     }
 
-    /// Replaces the manifolds that the previous reload installed with `graph`, and restarts the workers whose declarations or settings differ. Changes nothing if it throws.
+    /// Replaces the manifolds that the previous reload installed with `graph`, and restarts the workers whose
+    /// declarations or settings differ. Changes nothing if it throws.
     ///
     /// - Parameter commit: makes the new settings current. Called after the graph has been checked, and before any of
     ///   its workers starts.
@@ -116,7 +123,8 @@ extension Engine {
         return changes
     }
 
-    /// Returns the plan with the parks that the agent has saved, so that a parked worker stays stopped after a restart of the agent. This affects only new prefixes and new quarantinable manifolds.
+    /// Returns the plan with the parks that the agent has saved, so that a parked worker stays stopped after a restart
+    /// of the agent. This affects only new prefixes and new quarantinable manifolds.
     private func addingSavedParks(to plan: GraphPlan) -> GraphPlan {
         guard let parkReason = self.parkReason else { return plan }
         var plan = plan

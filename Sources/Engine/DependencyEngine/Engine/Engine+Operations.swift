@@ -5,7 +5,8 @@ extension Engine {
     /// restart too. If the manifold has failed and waits for its next attempt, this attempt begins immediately. A
     /// parked manifold stays parked.
     ///
-    /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix. A prefix stands for all manifolds under it.
+    /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix. A prefix stands for all
+    ///   manifolds under it.
     public func bounce(_ name: String) throws(EngineError) {
         try self.request(.bounce, name)
     }
@@ -15,7 +16,9 @@ extension Engine {
     /// - Throws: `EngineError.unknownManifold` if the name of the resource is neither a manifold nor a prefix.
     public func bounce<Value>(_ resource: Resource<Value>) throws(EngineError) { try self.bounce(resource.name) }
 
-    /// Stops a manifold, and keeps it stopped until `resume(_:)` is called. The workers that received its output as a required or optional input stop first. If `name` is a prefix, all workers under it are parked, including workers that are added later.
+    /// Stops a manifold, and keeps it stopped until `resume(_:)` is called. The workers that received its output as a
+    /// required or optional input stop first. If `name` is a prefix, all workers under it are parked, including workers
+    /// that are added later.
     ///
     /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix.
     public func park(_ name: String) throws(EngineError) {
@@ -25,7 +28,8 @@ extension Engine {
     /// Allows a parked manifold to start again, whether it was parked on request or because of an error. The engine
     /// then treats it as if it had not failed before. Does nothing if the manifold is running.
     ///
-    /// If `name` is a prefix that was parked as a whole, manifolds under it that were also parked individually stay parked. If `name` is a prefix that is not parked, this method resumes each manifold under it.
+    /// If `name` is a prefix that was parked as a whole, manifolds under it that were also parked individually stay
+    /// parked. If `name` is a prefix that is not parked, this method resumes each manifold under it.
     ///
     /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix, and `EngineError.notReady`
     ///   if it is under a parked prefix.
@@ -44,7 +48,8 @@ extension Engine {
     public func fail(_ name: String, _ error: any Error) async throws(EngineError) {
         for worker in try self.workers(called: name) {
             let failure = await Self.classify(error, worker.manifold.classify)
-            // Check that the same worker still runs. Compare the handles, because during the `await`, another manifold may have got the same index and generation.
+            // Check that the same worker still runs. Compare the handles, because during the `await`, another manifold
+            // may have got the same index and generation.
             if self.slots[worker.id].handle === worker { self.process(.fail(worker.id, failure)) }
         }
     }
@@ -64,9 +69,11 @@ extension Engine {
         self.machine.ids[name].flatMap { self.machine.nodes[$0].manifold }?.isQuarantinable == true
     }
 
-    /// Returns the workers and prefixes for which the agent must save or delete a park if it carries out `request`. Throws the error that the request itself would throw.
+    /// Returns the workers and prefixes for which the agent must save or delete a park if it carries out `request`.
+    /// Throws the error that the request itself would throw.
     ///
-    /// An agent saves parks so that they survive its restart. It does so only for quarantinable workers, and for the prefixes that contain such a worker.
+    /// An agent saves parks so that they survive its restart. It does so only for quarantinable workers, and for the
+    /// prefixes that contain such a worker.
     package func savedParks(changedBy request: OperatorRequest, name: String) throws(EngineError) -> [String] {
         let workers = self.names(matching: name).filter(self.isQuarantinable)
         return switch try self.machine.message(for: request, name: name) {
@@ -99,7 +106,8 @@ extension Engine {
         let names = self.machine.scopes.manifolds(under: name).compactMap {
             self.machine.futureManifold($0, without: [])?.name
         }
-        // A prefix that is being removed has no manifolds left. Return its own name, because `ready` would treat an empty list as ready.
+        // A prefix that is being removed has no manifolds left. Return its own name, because `ready` would treat an
+        // empty list as ready.
         return names.isEmpty && self.machine.scopes[name]?.declaration == nil ? [name] : names
     }
 }

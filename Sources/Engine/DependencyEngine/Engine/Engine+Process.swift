@@ -3,7 +3,9 @@ import Logging
 import UnixSignals
 
 extension Engine {
-    /// Runs the engine as the main part of a program, and then ends the process. SIGTERM, SIGINT and SIGQUIT shut the engine down. If another signal arrives at least a second after the first, the workers are stopped without finishing their current work.
+    /// Runs the engine as the main part of a program, and then ends the process. SIGTERM, SIGINT and SIGQUIT shut the
+    /// engine down. If another signal arrives at least a second after the first, the workers are stopped without
+    /// finishing their current work.
     ///
     /// The exit status is 0 after a clean shutdown. After a failed stop or an error that ends the engine, it is
     /// `EngineError.exitStatus`. If a worker crashes the process, a line on standard error names that worker.
@@ -41,7 +43,8 @@ extension Engine {
                 for await _ in signals {
                     let first = Self.firstSignal.withLock { $0 }
                     Self.firstSignal.withLock { $0 = first ?? .now }
-                    // Signals within a second count as one request, because programs such as `timeout` signal both the process and its process group.
+                    // Signals within a second count as one request, because programs such as `timeout` signal both the
+                    // process and its process group.
                     let isRepeated = .now - (first ?? .now) >= .seconds(1)
                     if isRepeated || first == nil { flushing.withLock { $0 }?.cancel() }
                     self.post(.shutdown(isRepeated ? .cancelled : .graceful))
@@ -71,7 +74,8 @@ extension Engine {
                 return status
             }
         }
-        // Cancel the exit if Swift's threads still work. Swift has separate threads for each priority, so use the priority of the caller of `run` to test the threads that this caller needs.
+        // Cancel the exit if Swift's threads still work. Swift has separate threads for each priority, so use the
+        // priority of the caller of `run` to test the threads that this caller needs.
         Task.detached(priority: self.callerPriority) { EngineThread.shared.cancel(exiting) }
     }
 

@@ -26,7 +26,9 @@ extension Engine {
     /// try await engine.withValue(of: .database.under("tenants/north"), within: .seconds(5)) { try await $0.query() }
     /// ```
     ///
-    /// Use this method if you cannot declare the value as an input, for example in a server that passes each request to the worker of another tenant. If the worker must stop, the engine waits for `body` no longer than the `graceful` time of `Manifold.stopping(graceful:cancelled:)`. `body` runs with the caller's isolation.
+    /// Use this method if you cannot declare the value as an input, for example in a server that passes each request to
+    /// the worker of another tenant. If the worker must stop, the engine waits for `body` no longer than the `graceful`
+    /// time of `Manifold.stopping(graceful:cancelled:)`. `body` runs with the caller's isolation.
     ///
     /// `limit` applies to the wait until the manifold is ready.
     ///
@@ -42,7 +44,9 @@ extension Engine {
         return try await Self.$borrowed.withValue(Self.borrowed + [worker]) { try await body(value) }
     }
 
-    /// Supports nested calls of `withValue`. Returns the value of a stopping worker if that worker cannot end until an outer call in the current task returns. The inner call must use this value, because waiting for the worker's restart would deadlock.
+    /// Supports nested calls of `withValue`. Returns the value of a stopping worker if that worker cannot end until an
+    /// outer call in the current task returns. The inner call must use this value, because waiting for the worker's
+    /// restart would deadlock.
     private func valueKeptByCaller<Value>(_ resource: Resource<Value>) -> Value? {
         guard let id = self.machine.ids[resource.name], self.machine.nodes[id].isStopping, self.slots[id].isPublished
         else { return nil }
@@ -64,7 +68,8 @@ extension Engine {
     private nonisolated func endBorrow(of id: ManifoldID, log: WorkerLog) {
         self.onThread { engine in
             guard engine.slots[id].handle?.log === log else { return }
-            // If the worker is not stopping, the end of the borrow only changes a counter. Skip `process` then, so that the observers of `changes()` do not wake up.
+            // If the worker is not stopping, the end of the borrow only changes a counter. Skip `process` then, so that
+            // the observers of `changes()` do not wake up.
             if engine.machine.nodes[id].isRunning {
                 engine.machine.borrowEnded(id)
             } else {
@@ -73,7 +78,8 @@ extension Engine {
         }
     }
 
-    /// Waits until the provider of `resource` is ready, and calls `use` with its value and worker before the state can change again.
+    /// Waits until the provider of `resource` is ready, and calls `use` with its value and worker before the state can
+    /// change again.
     private func waitForValue<Value, Result>(
         of resource: Resource<Value>,
         within limit: Duration?,

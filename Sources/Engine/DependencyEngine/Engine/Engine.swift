@@ -43,7 +43,8 @@ public actor Engine: Service {
     private var timer = DeadlineTimer()
     /// Changes each time the engine has processed messages, which wakes the readers of `changes()`.
     private nonisolated let turns = OutputCell(name: "turns")
-    /// Called with the name and the origin of a new quarantinable manifold. Returns the reason to install the manifold as parked, or nil to let it start. A name that ends with a slash stands for a prefix. Must not block.
+    /// Called with the name and the origin of a new quarantinable manifold. Returns the reason to install the manifold
+    /// as parked, or nil to let it start. A name that ends with a slash stands for a prefix. Must not block.
     var parkReason: (@Sendable (String, String?) -> String?)?
     /// The new workers whose tasks have not been created yet.
     var unlaunched: [WorkerHandle] = []
@@ -86,7 +87,9 @@ public actor Engine: Service {
         self.machine = EngineMachine(configuration: configuration)
     }
 
-    /// Creates an engine with the given manifolds. Nothing starts before `run()`. Throws the error of the closure `graph`, or `InstallError` if the graph is not valid. Prefixes that this graph declares cannot be updated or removed later.
+    /// Creates an engine with the given manifolds. Nothing starts before `run()`. Throws the error of the closure
+    /// `graph`, or `InstallError` if the graph is not valid. Prefixes that this graph declares cannot be updated or
+    /// removed later.
     ///
     /// ```swift
     /// let engine = try await Engine(logger: logger) {
@@ -209,7 +212,8 @@ extension Engine {
         EngineThread.shared.call { self.assumeIsolated(body) }
     }
 
-    /// Processes all messages, including those that arrive in the meantime. After 16 batches, this method schedules another call of itself and returns, so that calls such as `report()` can run in between.
+    /// Processes all messages, including those that arrive in the meantime. After 16 batches, this method schedules
+    /// another call of itself and returns, so that calls such as `report()` can run in between.
     private func processMailbox() {
         var messages: [EngineMessage] = []
         for _ in 0..<16 {
@@ -257,7 +261,8 @@ extension Engine {
         self.endTurn()
     }
 
-    /// Adds a slot for each manifold name that the machine has added. If the name reuses the index of a removed name, the new slot replaces the old slot.
+    /// Adds a slot for each manifold name that the machine has added. If the name reuses the index of a removed name,
+    /// the new slot replaces the old slot.
     private func addSlots() {
         if self.machine.nodes.count > 2 * self.slots.count { self.slots.reserveCapacity(self.machine.nodes.count) }
         for id in self.machine.takeAddedIDs() {
@@ -270,7 +275,8 @@ extension Engine {
         }
     }
 
-    /// Called after messages were processed. Launches the new workers, wakes the readers of `changes()`, and sets the timer for the next deadline.
+    /// Called after messages were processed. Launches the new workers, wakes the readers of `changes()`, and sets the
+    /// timer for the next deadline.
     private func endTurn() {
         self.launchWorkers()
         self.turns.set(nil, generation: 0)
@@ -303,7 +309,8 @@ extension Engine {
     }
 
     func finish() {
-        // Abandoned workers may block all of Swift's threads, so that the program could never end. Force the exit in that case, except in a test, whose process must continue.
+        // Abandoned workers may block all of Swift's threads, so that the program could never end. Force the exit in
+        // that case, except in a test, whose process must continue.
         let hasAbandoned = self.machine.nodes.contains { $0.abandonedCount > 0 }
         if hasAbandoned && self.testWaitLimit == nil {
             self.endProcessIfBlocked(self.fatalErrors.first)

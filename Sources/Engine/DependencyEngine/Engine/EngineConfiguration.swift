@@ -9,7 +9,8 @@ public struct EngineConfiguration: Sendable, Hashable {
     public var startDeadline: Duration
     /// The seed for the random part of restart delays. With the same seed, a test gets the same delays in each run.
     public var seed: UInt64
-    /// Whether the log and the reports use the word "program" instead of "engine" and "worker". This is for agents such as `holdfast-agent`, whose users only run external programs.
+    /// Whether the log and the reports use the word "program" instead of "engine" and "worker". This is for agents such
+    /// as `holdfast-agent`, whose users only run external programs.
     package var speaksOfPrograms = false
 
     /// Creates a configuration.

@@ -69,7 +69,8 @@ public enum EngineError: Error, Sendable, CustomStringConvertible {
     case fatal(manifold: String, any Error)
     /// A manifold failed too often, and its restart policy ends the engine. The process should exit with `code`.
     case budgetSpent(manifold: String, code: Int32, lastError: String)
-    /// Some workers did not stop cleanly: they threw an error, or had to be cancelled or abandoned. The dictionary maps the name of each such worker to its problem.
+    /// Some workers did not stop cleanly: they threw an error, or had to be cancelled or abandoned. The dictionary maps
+    /// the name of each such worker to its problem.
     case failedStops([String: String])
     /// There is no manifold with this name.
     case unknownManifold(String)

@@ -31,7 +31,8 @@ public struct EngineEvent: Sendable, Hashable {
         case resumed
         /// The start function or the worker did not end in time. The engine continues without waiting for it.
         case abandoned
-        /// Something is wrong, but nothing has stopped because of it. `reason` describes the problem. If the problem concerns the engine itself, `manifold` is an empty string.
+        /// Something is wrong, but nothing has stopped because of it. `reason` describes the problem. If the problem
+        /// concerns the engine itself, `manifold` is an empty string.
         case warning
         /// The state of the engine changed. The `manifold` of this event is an empty string.
         case engine
@@ -48,7 +49,9 @@ public struct EngineEvent: Sendable, Hashable {
     /// The number of failures in a row, plus 1. So this is 1 during the first attempt to start. 0 for events of the
     /// engine.
     ///
-    /// In a `failed` event, the number already counts the reported failure, unless that failure is fatal. If the manifold had been ready for some time before it failed, earlier failures are not counted (see `RestartPolicy.healthyAfter`).
+    /// In a `failed` event, the number already counts the reported failure, unless that failure is fatal. If the
+    /// manifold had been ready for some time before it failed, earlier failures are not counted (see
+    /// `RestartPolicy.healthyAfter`).
     public var attempt: Int = 0
     /// Explains the event, for example why the worker was asked to stop. Nil if there is no explanation.
     public var reason: String?

@@ -13,7 +13,8 @@ final class Mailbox: Sendable {
 
     private let state = Locked(State())
 
-    /// Adds a message. Returns true if no call of `Engine.processMailbox()` is scheduled or running. The caller must then schedule such a call.
+    /// Adds a message. Returns true if no call of `Engine.processMailbox()` is scheduled or running. The caller must
+    /// then schedule such a call.
     func append(_ message: EngineMessage) -> Bool {
         self.state.withLock { state in
             state.messages.append(message)
@@ -28,7 +29,9 @@ final class Mailbox: Sendable {
         self.state.withLock { swap(&$0.messages, &messages) }
     }
 
-    /// If the mailbox is empty, records that `Engine.processMailbox()` no longer runs, and returns true. If new messages have arrived, returns false. The caller must then take them, or schedule another call of `processMailbox()`.
+    /// If the mailbox is empty, records that `Engine.processMailbox()` no longer runs, and returns true. If new
+    /// messages have arrived, returns false. The caller must then take them, or schedule another call of
+    /// `processMailbox()`.
     ///
     /// - Parameter spare: An empty array. The mailbox uses its memory for the next messages, unless the array is large.
     func endTurnIfEmpty(reusing spare: [EngineMessage]) -> Bool {
@@ -54,7 +57,8 @@ struct DeadlineTimer {
         self.call = clock.call(at: deadline) { fire(deadline) }
     }
 
-    /// Records that the timer has fired at `deadline`. The engine must call this method whenever the timer fires. Otherwise, `set` would assume that the timer is still pending, and would ignore all later deadlines.
+    /// Records that the timer has fired at `deadline`. The engine must call this method whenever the timer fires.
+    /// Otherwise, `set` would assume that the timer is still pending, and would ignore all later deadlines.
     mutating func fired(at deadline: Duration) {
         if self.deadline == deadline { self.deadline = nil }
     }

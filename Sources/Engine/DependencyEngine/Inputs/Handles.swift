@@ -1,4 +1,5 @@
-/// A handle to a resource, for a worker that also runs without this resource. The handle contains the value while the provider is ready. It is empty before that, and becomes empty again when the provider fails or is asked to stop.
+/// A handle to a resource, for a worker that also runs without this resource. The handle contains the value while the
+/// provider is ready. It is empty before that, and becomes empty again when the provider fails or is asked to stop.
 ///
 /// The handle can be used from any task. Read the value from the handle each time you need it, and do not store it,
 /// because the provider can stop or restart at any time.
@@ -17,7 +18,9 @@ public struct Deferred<Value: Sendable>: Sendable {
 
     /// Returns the provider's value. If the provider is not ready, waits until it is, but no longer than `timeout`.
     ///
-    /// If the calling worker is not ready yet, `Engine.why(_:)` names the provider as the cause. If the calling worker then fails, the engine restarts it as soon as the provider is ready, without waiting for the end of the restart delay.
+    /// If the calling worker is not ready yet, `Engine.why(_:)` names the provider as the cause. If the calling worker
+    /// then fails, the engine restarts it as soon as the provider is ready, without waiting for the end of the restart
+    /// delay.
     ///
     /// - Throws: `InputError.timedOut` after `timeout`, `InputError.notAvailable` if the engine ends, and
     ///   `CancellationError` if the task is cancelled.

@@ -113,12 +113,14 @@ public struct InputValues: Sendable {
     /// A manifold has few inputs, so a linear search is faster than a dictionary. An optional input has no entry if its
     /// provider was not ready.
     let entries: [Entry]
-    /// The worker that is starting. The inputs get the engine from it. Storing the engine itself here would be slower, because all threads would change the engine's reference count.
+    /// The worker that is starting. The inputs get the engine from it. Storing the engine itself here would be slower,
+    /// because all threads would change the engine's reference count.
     let worker: WorkerHandle
 
     var engine: Engine { self.worker.engine }
 
-    /// Returns the name of an input including its prefix, such as `tenants/north/database` for the declared name `database`.
+    /// Returns the name of an input including its prefix, such as `tenants/north/database` for the declared name
+    /// `database`.
     func fullName(of name: String, isGroup: Bool = false) -> String {
         guard self.worker.manifold.prefix != nil else { return name }
         return self.worker.manifold.edges.first { $0.declaredName == name && $0.isGroup == isGroup }?.name ?? name

@@ -94,7 +94,9 @@ public struct DeferredInput<Value: Sendable>: Input, Hashable {
 
 /// The engine that runs the manifold, for a worker that installs, restarts or reports on other manifolds.
 ///
-/// This input is always available and does not depend on another manifold. Through the engine, the worker can use the values of workers that were declared under a prefix, such as those of a tenant. So a shutdown stops this worker before those workers, unless they need it.
+/// This input is always available and does not depend on another manifold. Through the engine, the worker can use the
+/// values of workers that were declared under a prefix, such as those of a tenant. So a shutdown stops this worker
+/// before those workers, unless they need it.
 ///
 /// A worker may store the engine. The start function must not wait until its own manifold is
 /// ready, because that happens only after the start function has returned. The worker's method `run` must not wait
@@ -133,7 +135,10 @@ public struct ResourceGroup<Value: Sendable>: Sendable, Hashable {
 /// The values of all ready members of a group. The start function receives `[Value]`, ordered by the names of the
 /// members.
 ///
-/// The manifold restarts when a member becomes ready, stops or restarts. If several members become ready within `EngineConfiguration.settleWindow`, the manifold restarts only once. Before it starts, the engine waits up to five seconds for members that are starting or restarting. It does not wait for members that are parked, on standby, in backoff or waiting for an input.
+/// The manifold restarts when a member becomes ready, stops or restarts. If several members become ready within
+/// `EngineConfiguration.settleWindow`, the manifold restarts only once. Before it starts, the engine waits up to five
+/// seconds for members that are starting or restarting. It does not wait for members that are parked, on standby, in
+/// backoff or waiting for an input.
 public struct GroupInput<Value: Sendable>: Input, Hashable {
     let group: ResourceGroup<Value>
 

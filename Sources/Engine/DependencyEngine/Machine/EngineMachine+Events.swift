@@ -103,7 +103,8 @@ extension EngineMachine {
     /// Converts a `MachineEvent` to an `EngineEvent`. Call this before `EngineMachine` processes the next message,
     /// because the event gets the time of the latest message.
     ///
-    /// - Parameter includingCauses: If a worker stops because its input stops, whether the text also says why that input stops. This explanation depends on the current state of other manifolds.
+    /// - Parameter includingCauses: If a worker stops because its input stops, whether the text also says why that
+    ///   input stops. This explanation depends on the current state of other manifolds.
     package func engineEvent(from event: MachineEvent, includingCauses: Bool = true) -> EngineEvent {
         var engineEvent = EngineEvent(at: self.now, kind: event.kind, manifold: "", engineState: event.engineState)
         if let id = event.manifold {
@@ -148,7 +149,8 @@ extension EngineMachine {
         }
     }
 
-    /// Returns why the provider `id` stops, as text to append to the stop reason of a dependent. If `id` stops because one of its own providers stops, follows this chain and returns the reason of the manifold that began it.
+    /// Returns why the provider `id` stops, as text to append to the stop reason of a dependent. If `id` stops because
+    /// one of its own providers stops, follows this chain and returns the reason of the manifold that began it.
     private func firstCause(ofStop id: ManifoldID) -> String {
         var first = id
         while case .stopping(_, let stop) = self.nodes[first].state, case .inputStopped(let input) = stop.reason {

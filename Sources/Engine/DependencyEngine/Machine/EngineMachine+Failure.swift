@@ -3,7 +3,8 @@ import HoldfastUtilities
 extension EngineMachine {
     /// How many restarts in a row a worker can request at short intervals before the engine begins to delay them.
     private static let immediateBounces = 5
-    /// Two restarts that a worker requests count as a short interval if they are closer together than this time, or than twice the last restart delay.
+    /// Two restarts that a worker requests count as a short interval if they are closer together than this time, or
+    /// than twice the last restart delay.
     private static let shortInterval = Duration.seconds(10)
 
     /// Decides what happens to a manifold after a failure.
@@ -28,7 +29,8 @@ extension EngineMachine {
             if let delay { self.backOff(id, for: delay, isFixed: true) }
             self.report(.bounced, id, reason: message, retryIn: delay)
         case .fatal: self.endIfFatal(id, failure)
-        // A program that has finished a batch of work restarts without counting as failed. The exception is a failure budget of 1, as in `RestartPolicy.never`, which means that the user wants no restart at all.
+        // A program that has finished a batch of work restarts without counting as failed. The exception is a failure
+        // budget of 1, as in `RestartPolicy.never`, which means that the user wants no restart at all.
         case .failed where failure.isEndOfBatch && readySince != nil && self.nodes[id].policy.budget != 1:
             let delay = self.nodes[id].policy.delay(failures: 1, random: self.random.nextUnit())
             self.nodes[id].failures.forgetLatest()
@@ -147,7 +149,8 @@ extension RestartPolicy {
         let (first, limit) = (self.firstDelay.inSeconds, self.maximumDelay.inSeconds)
         var seconds = first
         for _ in 1..<max(failures, 1) where seconds < limit { seconds *= self.factor }
-        // Limit the range from which the random delay is chosen, instead of limiting the result. Otherwise, all long delays would be exactly `maximumDelay`, without any jitter.
+        // Limit the range from which the random delay is chosen, instead of limiting the result. Otherwise, all long
+        // delays would be exactly `maximumDelay`, without any jitter.
         let shortest = min(seconds, limit) * (1 - self.jitter)
         let longest = min(seconds * (1 + self.jitter), limit)
         seconds = shortest + (longest - shortest) * random

@@ -15,7 +15,9 @@ extension EngineMachine {
             self.pendingReplacements[id] = nil
         }
         let new = manifolds.filter { !self.keepAsReplacement($0) }
-        // Find the manifolds that have delayed their start to wait for a manifold that is now being removed. They are started at the end of this method. They must be found before the removal, because a removed manifold leaves its groups, and so loses its links to the manifolds that need these groups.
+        // Find the manifolds that have delayed their start to wait for a manifold that is now being removed. They are
+        // started at the end of this method. They must be found before the removal, because a removed manifold leaves
+        // its groups, and so loses its links to the manifolds that need these groups.
         let settling = leaving.flatMap { self.settlingDependents(of: $0) }
         // Stop the old manifolds first, so that no new one starts with their output.
         for id in leaving {
@@ -135,10 +137,12 @@ extension EngineMachine {
         bare.dependents = old.dependents
         bare.deferredDependents = old.deferredDependents
         bare.userCount = old.userCount
-        // Keep the generation. If it began at 0 again, messages from old workers could not be distinguished from those of new workers.
+        // Keep the generation. If it began at 0 again, messages from old workers could not be distinguished from those
+        // of new workers.
         bare.generation = old.generation
         bare.abandonedCount = old.abandonedCount
-        // Keep the reason why the worker ended. Its dependents may still be stopping, and their events name this reason as the cause.
+        // Keep the reason why the worker ended. Its dependents may still be stopping, and their events name this reason
+        // as the cause.
         bare.endReason = old.endReason
         bare.stopError = old.stopError
         self.changeNode(id) { $0 = bare }

@@ -37,7 +37,8 @@ extension EngineMachine {
 
     /// Releases the nodes of names that are no longer installed or needed, so that other names can use them.
     ///
-    /// Call this only at the beginning of a new message or graph change. Until then, the engine may still be carrying out the previous actions, which refer to these nodes.
+    /// Call this only at the beginning of a new message or graph change. Until then, the engine may still be carrying
+    /// out the previous actions, which refer to these nodes.
     mutating func releaseUnusedNames() {
         // `fatalErrors` contains indices of nodes, which must keep their names until the engine is destroyed.
         guard !self.removedIDs.isEmpty, self.fatalErrors.isEmpty else { return }
@@ -97,7 +98,9 @@ extension EngineMachine {
         self.missingNamesCheckAt = self.uncheckedIDs.isEmpty ? nil : self.now + .seconds(1)
     }
 
-    /// Whether the engine must consider a warning that this needed name is not installed. Each name gets at most one warning. A name that was checked without a warning, for example as an optional input, is checked again once a manifold has it as a required input.
+    /// Whether the engine must consider a warning that this needed name is not installed. Each name gets at most one
+    /// warning. A name that was checked without a warning, for example as an optional input, is checked again once a
+    /// manifold has it as a required input.
     private func mustCheckName(_ id: ManifoldID) -> Bool {
         guard self.nodes[id].manifold == nil, self.nodes[id].isNeeded else { return false }
         guard let hasWarned = self.checkedNames[self.nodes[id].name] else { return true }
@@ -144,7 +147,8 @@ extension EngineMachine {
 
     /// Returns the installed name that is most similar to `name`, or nil if none is similar.
     func similarName(to name: String, except own: String? = nil) -> String? {
-        // Suggest nothing if the name was declared under its prefix. It is then spelt correctly, and its manifold was uninstalled later.
+        // Suggest nothing if the name was declared under its prefix. It is then spelt correctly, and its manifold was
+        // uninstalled later.
         if name.parentPrefix.flatMap({ self.scopes[$0]?.declaration })?.names.contains(name) == true { return nil }
         return Self.mostSimilar(
             to: name,
@@ -168,10 +172,14 @@ extension EngineMachine {
 // MARK: Manifolds that cannot become ready
 
 extension EngineMachine {
-    /// Returns the *obstacle* to `id`: the manifold that keeps `id` from becoming ready, for example because it is parked or not installed. Only a request such as `resume` or `install` removes an obstacle. Returns nil if `id` is ready or can become ready without a request.
+    /// Returns the *obstacle* to `id`: the manifold that keeps `id` from becoming ready, for example because it is
+    /// parked or not installed. Only a request such as `resume` or `install` removes an obstacle. Returns nil if `id`
+    /// is ready or can become ready without a request.
     func obstacle(to id: ManifoldID) -> ManifoldID? { self.obstacles(to: [id])[id].flatMap { $0 } }
 
-    /// Returns the manifolds in `ids` that may be unable to become ready without a request. This is faster than calling `obstacle(to:)` for each. But if deferred inputs form a cycle, the result can contain too many manifolds, so confirm each with `obstacle(to:)`.
+    /// Returns the manifolds in `ids` that may be unable to become ready without a request. This is faster than calling
+    /// `obstacle(to:)` for each. But if deferred inputs form a cycle, the result can contain too many manifolds, so
+    /// confirm each with `obstacle(to:)`.
     func possiblyBlocked(among ids: [ManifoldID]) -> [ManifoldID] {
         let obstacles = self.obstacles(to: ids)
         return ids.filter { obstacles[$0].flatMap { $0 } != nil }
@@ -205,11 +213,14 @@ extension EngineMachine {
         }
     }
 
-    /// Returns the manifold that keeps `id` from becoming ready, or nil if there is none. `known` contains the same result for the providers of `id`. A provider is missing from `known` if it also needs `id`, which is possible with deferred inputs.
+    /// Returns the manifold that keeps `id` from becoming ready, or nil if there is none. `known` contains the same
+    /// result for the providers of `id`. A provider is missing from `known` if it also needs `id`, which is possible
+    /// with deferred inputs.
     private func obstacle(to id: ManifoldID, _ known: [ManifoldID: ManifoldID?]) -> ManifoldID? {
         if self.nodes[id].isReady { return nil }
         if self.futureManifold(id, without: []) == nil || self.nodes[id].hold == .parkedOnRequest { return id }
-        // This manifold will soon be replaced, so its old inputs do not matter. The inputs of the new declaration are checked when that is installed.
+        // This manifold will soon be replaced, so its old inputs do not matter. The inputs of the new declaration are
+        // checked when that is installed.
         if self.nodes[id].isBeingRemoved { return nil }
         func inputObstacle(_ input: MachineNode.Input) -> ManifoldID? {
             guard let obstacle = known[input.provider] else { return input.provider }

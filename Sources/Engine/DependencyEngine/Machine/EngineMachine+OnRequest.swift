@@ -11,7 +11,8 @@ extension EngineMachine {
         self.park(id)
     }
 
-    /// Resumes a manifold at an operator's request. Also resumes the manifolds that it requires, directly or indirectly, if they start only on request.
+    /// Resumes a manifold at an operator's request. Also resumes the manifolds that it requires, directly or
+    /// indirectly, if they start only on request.
     mutating func resumeWithInputs(_ id: ManifoldID) {
         if self.nodes[id].isManualJob, self.nodes[id].isFinishedJob { self.bounce(id) }
         var work = [id]

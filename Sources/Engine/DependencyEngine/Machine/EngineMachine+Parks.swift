@@ -11,7 +11,8 @@ extension EngineMachine {
     mutating func park(prefix: String) {
         self.scopes.change(prefix) { $0.isParked = true }
         let ids = self.scopes.manifolds(under: prefix)
-        // First cancel the delayed starts under this prefix. Otherwise, a manifold that waits for a group member would start as soon as that member is parked, only to be parked itself.
+        // First cancel the delayed starts under this prefix. Otherwise, a manifold that waits for a group member would
+        // start as soon as that member is parked, only to be parked itself.
         for id in ids { self.endSettling(id) }
         for id in ids { self.keepParked(id) }
     }
@@ -25,7 +26,8 @@ extension EngineMachine {
         self.startDelayedDependents(id)
     }
 
-    /// Explains why the manifold is parked. Nil if there is no special reason, because `Engine.park` was called for the manifold itself.
+    /// Explains why the manifold is parked. Nil if there is no special reason, because `Engine.park` was called for the
+    /// manifold itself.
     func parkReason(_ id: ManifoldID) -> String? {
         self.scopes.parkedPrefix(above: self.nodes[id].name).map { "its prefix \($0) is parked" }
             ?? self.parkReasons[id]
@@ -42,7 +44,8 @@ extension EngineMachine {
     mutating func resume(prefix: String) {
         self.scopes.change(prefix) { $0.isParked = false }
         let ids = self.scopes.manifolds(under: prefix).filter { !self.nodes[$0].hasOwnPark }
-        // Unpark all manifolds before starting any. Otherwise, a manifold that needs a group would start without waiting for members that are still parked.
+        // Unpark all manifolds before starting any. Otherwise, a manifold that needs a group would start without
+        // waiting for members that are still parked.
         for id in ids { self.endHold(id) }
         for id in ids { self.startIfPossible(id) }
     }

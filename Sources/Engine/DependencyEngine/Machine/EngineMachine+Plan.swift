@@ -14,7 +14,8 @@ struct GraphPlan {
     var rejected: [String: InstallError] = [:]
 }
 
-/// The `plan` methods check a change of the graph, and determine which manifolds it replaces. They change nothing; `apply` carries out the plan.
+/// The `plan` methods check a change of the graph, and determine which manifolds it replaces. They change nothing;
+/// `apply` carries out the plan.
 extension EngineMachine {
     func plan(installing graph: Graph, owner: ScopeOwner) throws(InstallError) -> GraphPlan {
         try self.plan(graph, owner: owner, replacing: GraphPlan())
@@ -29,7 +30,8 @@ extension EngineMachine {
 
     /// Plans the removal of one manifold, or of a prefix that was installed at run time.
     func plan(removing name: String) throws(InstallError) -> GraphPlan {
-        // `name` can be both a manifold and a prefix that was installed at run time, such as a tenant. In that case, remove the prefix and not the manifold.
+        // `name` can be both a manifold and a prefix that was installed at run time, such as a tenant. In that case,
+        // remove the prefix and not the manifold.
         let isTenant = self.scopes[name]?.declaration?.owner == .runTime
         if !isTenant, let id = self.ids[name], self.futureManifold(id, without: []) != nil {
             return GraphPlan(previous: [id])
@@ -38,8 +40,8 @@ extension EngineMachine {
         return try self.plan(removingPrefix: name)
     }
 
-    /// Plans the update of a prefix that was installed at run time. `graph` is the new declaration of the prefix. A nested prefix whose new
-    /// declaration is not valid keeps its old workers.
+    /// Plans the update of a prefix that was installed at run time. `graph` is the new declaration of the prefix. A
+    /// nested prefix whose new declaration is not valid keeps its old workers.
     func plan(updating prefix: String, to graph: Graph) throws(InstallError) -> GraphPlan {
         var (graph, removal) = (graph, try self.plan(removingPrefix: prefix))
         graph.blocks[0].container = self.scopes[prefix]?.declaration?.block.container
@@ -58,7 +60,8 @@ extension EngineMachine {
             removal.previousPrefixes.subtract(kept.previousPrefixes)
         }
         let valid = tenants.filter { removal.rejected[$0.key] == nil }.sorted { $0.key < $1.key }.map(\.value)
-        // Keep the names under the rejected prefixes in the declaration of the outer prefix. Otherwise, an input with such a name would refer to a manifold outside the prefix.
+        // Keep the names under the rejected prefixes in the declaration of the outer prefix. Otherwise, an input with
+        // such a name would refer to a manifold outside the prefix.
         removal.scopes[prefix] = ScopeDeclaration.all(in: graph, owner: .runTime)[prefix]
         return try self.plan(Graph(joining: [outer] + valid), owner: .runTime, replacing: removal)
     }
@@ -81,7 +84,8 @@ extension EngineMachine {
         try self.checkPrefixes(of: graph, owner: owner, in: plan)
         plan.manifolds = graph.manifolds.map { declared in
             var manifold = declared.resolved { self.declaration(of: $0, after: plan) }
-            // Use the latest values of the settings, because a worker may have declared this graph with a `Setting` from before the latest reload.
+            // Use the latest values of the settings, because a worker may have declared this graph with a `Setting`
+            // from before the latest reload.
             if !plan.isReload { manifold.settings = manifold.settings.map(\.latest) }
             return SharedManifold(manifold)
         }
@@ -95,7 +99,9 @@ extension EngineMachine {
 
     /// Checks that all names are valid, and that each prefix has only one declaration.
     ///
-    /// A manifold that is called `north/mailer`, but is declared outside `Graph(prefix: "north")`, counts as a second declaration of `north`. Its name suggests that it belongs to that graph, but its inputs would refer to manifolds outside it.
+    /// A manifold that is called `north/mailer`, but is declared outside `Graph(prefix: "north")`, counts as a second
+    /// declaration of `north`. Its name suggests that it belongs to that graph, but its inputs would refer to manifolds
+    /// outside it.
     private func checkPrefixes(of graph: Graph, owner: ScopeOwner, in plan: GraphPlan) throws(InstallError) {
         var seen: [String: PrefixBlock] = [:]
         for block in graph.blocks {
@@ -132,7 +138,8 @@ extension EngineMachine {
 }
 
 extension Graph {
-    /// Splits a graph that was created with `Graph(prefix:)`. `outer` contains the manifolds that are declared directly in it. `nested` contains one graph for each directly nested prefix.
+    /// Splits a graph that was created with `Graph(prefix:)`. `outer` contains the manifolds that are declared directly
+    /// in it. `nested` contains one graph for each directly nested prefix.
     fileprivate func splittingNestedBlocks() -> (outer: Graph, nested: [String: Graph]) {
         var (outer, nested) = (Graph(), [String: Graph]())
         outer.blocks = [self.blocks[0]]

@@ -40,7 +40,8 @@ extension EngineMachine {
         guard let id = event.manifold else {
             return event.engineState == .draining ? "stopping the stack" : nil
         }
-        // Log a built-in worker, such as the connection to the cluster, only if it fails, because it is not one of the user's programs.
+        // Log a built-in worker, such as the connection to the cluster, only if it fails, because it is not one of the
+        // user's programs.
         guard self.nodes[id].manifold?.isFromFile != false || texts.error != nil else { return nil }
         let name = texts.manifold
         let delay = texts.retryIn.map { "\($0.inMilliseconds / 1_000).\($0.inMilliseconds / 100 % 10)s" }

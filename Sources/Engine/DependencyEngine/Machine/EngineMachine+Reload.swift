@@ -6,7 +6,8 @@ public struct GraphChanges: Sendable {
     public var removed: [String] = []
     /// The workers whose declaration has changed, and those that had to stop with them.
     public var restarted: [String] = []
-    /// The nested prefixes whose new declarations are not valid, each with its error. The update has left their workers unchanged, and has logged a warning for each.
+    /// The nested prefixes whose new declarations are not valid, each with its error. The update has left their workers
+    /// unchanged, and has logged a warning for each.
     public var rejected: [String: InstallError] = [:]
     /// The settings in the new declarations. `isNew` is true if the previous declaration did not have this value.
     package var settings: [(value: any Sendable, isNew: Bool)] = []
@@ -92,7 +93,8 @@ extension Manifold {
     /// dictionary.
     private var sortedEdges: [InputEdge] { self.edges.sorted { $0.name < $1.name } }
 
-    /// Whether a worker that was started from the declaration `other` can keep running when this declaration replaces it. The caller must compare the settings separately.
+    /// Whether a worker that was started from the declaration `other` can keep running when this declaration replaces
+    /// it. The caller must compare the settings separately.
     fileprivate func isCompatible(with other: Manifold) -> Bool {
         let hasSameInputs = self.sortedEdges.elementsEqual(other.sortedEdges) {
             ($0.name, $0.kind, $0.isAfter, $0.isGroup) == ($1.name, $1.kind, $1.isAfter, $1.isGroup)

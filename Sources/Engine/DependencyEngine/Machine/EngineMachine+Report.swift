@@ -107,7 +107,8 @@ extension EngineMachine {
         return self.isHealthy(id, readySince: self.nodes[id].readySince, now: now) ? nil : error
     }
 
-    /// The time until the next attempt to start, in milliseconds. It is rounded up, so that the attempt is never later than reported.
+    /// The time until the next attempt to start, in milliseconds. It is rounded up, so that the attempt is never later
+    /// than reported.
     private func retryIn(_ id: ManifoldID, now: Duration) -> Int? {
         self.nodes[id].retryAt.map { (max($0 - now, .zero) + .nanoseconds(999_999)).inMilliseconds }
     }
@@ -227,7 +228,8 @@ extension EngineMachine {
         return explanation
     }
 
-    /// If the manifold is not installed, returns a text that suggests a similar installed name. Otherwise, or if no name is similar, returns an empty text.
+    /// If the manifold is not installed, returns a text that suggests a similar installed name. Otherwise, or if no
+    /// name is similar, returns an empty text.
     private func suggestion(for id: ManifoldID) -> String {
         guard self.nodes[id].manifold == nil else { return "" }
         return self.similarName(to: self.nodes[id].name).map { "; did you mean \($0)?" } ?? ""

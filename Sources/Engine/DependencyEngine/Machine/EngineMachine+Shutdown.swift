@@ -1,11 +1,14 @@
 /// The progress of a shutdown. In the first phase, all workers are asked to finish their current work. In the second
 /// phase, all workers stop. Each worker stops before the workers whose output it uses.
 struct ShutdownProgress: Sendable {
-    /// The manifolds that must end before the other workers are asked to finish their current work; see `Manifold.stopsFirst`.
+    /// The manifolds that must end before the other workers are asked to finish their current work; see
+    /// `Manifold.stopsFirst`.
     var stoppingFirst: Set<ManifoldID> = []
-    /// The manifolds that have a `drainDeadline`, and whose workers have not finished their current work yet. The shutdown waits for them before it stops the workers.
+    /// The manifolds that have a `drainDeadline`, and whose workers have not finished their current work yet. The
+    /// shutdown waits for them before it stops the workers.
     var drainingManifolds: Set<ManifoldID> = []
-    /// When the shutdown stops waiting for workers to finish their current work. Nil before this wait has begun, and after it has ended.
+    /// When the shutdown stops waiting for workers to finish their current work. Nil before this wait has begun, and
+    /// after it has ended.
     var drainEndsAt: Duration?
     /// Whether workers are cancelled as soon as they are asked to stop.
     var isForced = false
@@ -56,9 +59,12 @@ extension EngineMachine {
         if first.isEmpty { self.drainAll() }
     }
 
-    /// Returns the workers that a shutdown must stop early because they can pass requests to tenants (workers under a prefix). If `id` has the input `.engine`, it can reach the tenants' values through the engine, so the result is `id` and its dependents.
+    /// Returns the workers that a shutdown must stop early because they can pass requests to tenants (workers under a
+    /// prefix). If `id` has the input `.engine`, it can reach the tenants' values through the engine, so the result is
+    /// `id` and its dependents.
     ///
-    /// The result leaves out the tenants' workers and their providers, because those must keep running for the last requests.
+    /// The result leaves out the tenants' workers and their providers, because those must keep running for the last
+    /// requests.
     private func workersInFrontOfTenants(using id: ManifoldID) -> [ManifoldID] {
         guard let manifold = self.nodes[id].manifold, manifold.needsEngine,
             self.scopes.hasPrefixes(under: manifold.prefix)
@@ -123,12 +129,14 @@ extension EngineMachine {
         for id in self.nodes.indices { self.requestStop(id, .shutdown) }
     }
 
-    /// Records a failed stop for each remaining worker, because the shutdown is being forced and cuts their time to stop short.
+    /// Records a failed stop for each remaining worker, because the shutdown is being forced and cuts their time to
+    /// stop short.
     private mutating func interruptShutdown(_ reason: String) {
         for id in self.nodes.indices where self.nodes[id].hasInstance { self.stopFailed(id, reason) }
     }
 
-    /// Records that a worker did not stop cleanly. Reports show the problem. If a shutdown has begun, `Engine.run` also throws an error with it.
+    /// Records that a worker did not stop cleanly. Reports show the problem. If a shutdown has begun, `Engine.run` also
+    /// throws an error with it.
     mutating func stopFailed(_ id: ManifoldID, _ problem: String) {
         if self.nodes[id].isStopRequested { self.nodes[id].stopError = problem }
         if self.state != .running { self.failedStops[self.nodes[id].name] = problem }

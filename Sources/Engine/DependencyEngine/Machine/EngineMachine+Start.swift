@@ -3,7 +3,8 @@ import HoldfastUtilities
 extension EngineMachine {
     /// Starts the manifold if its required inputs are ready and nothing else keeps it down. Does nothing otherwise.
     ///
-    /// If an optional input is likely to be ready soon, the start is delayed by a short time (the settle window). If members of a needed group are restarting, the start can be delayed by up to `longestWaitForMembers` more.
+    /// If an optional input is likely to be ready soon, the start is delayed by a short time (the settle window). If
+    /// members of a needed group are restarting, the start can be delayed by up to `longestWaitForMembers` more.
     ///
     /// - Parameter hasSettled: Whether the manifold has already waited for the settle window.
     mutating func startIfPossible(_ id: ManifoldID, hasSettled: Bool = false) {
@@ -44,7 +45,8 @@ extension EngineMachine {
         return input.kind == .optional && self.nodes[input.provider].isExpected
     }
 
-    /// Whether the manifold must wait for the whole settle window before it restarts. This is the case after a member of a needed group has stopped, because more members may stop soon.
+    /// Whether the manifold must wait for the whole settle window before it restarts. This is the case after a member
+    /// of a needed group has stopped, because more members may stop soon.
     private func mustFinishSettleWindow(_ id: ManifoldID) -> Bool {
         self.nodes[id].hasLostMember && !self.nodes[id].waitsForMembers
     }
@@ -127,7 +129,8 @@ extension EngineMachine {
         if let deadline = readiness.deadline { self.setStateTimer(id, after: deadline) }
     }
 
-    /// Handles a start function that has returned a worker although it was cancelled. The worker runs so that it can clean up, and gets the usual time to stop.
+    /// Handles a start function that has returned a worker although it was cancelled. The worker runs so that it can
+    /// clean up, and gets the usual time to stop.
     mutating func cancelledStartReturned(_ id: ManifoldID, _ stop: MachineNode.Stop) {
         var stop = stop
         stop.progress = .requested
@@ -167,7 +170,10 @@ extension EngineMachine {
         for index in self.nodes[id].inputs.indices { self.nodes[id].inputs[index].isAwaited = false }
     }
 
-    /// Called when an input of a manifold has become ready. If the manifold is down, this method starts it if possible, even if it had failed before. The exceptions are a manifold that was parked on request, and a restart delay with `isFixed`. If the manifold is running and the input is optional, `settleWindowEnded` restarts it a short time later.
+    /// Called when an input of a manifold has become ready. If the manifold is down, this method starts it if possible,
+    /// even if it had failed before. The exceptions are a manifold that was parked on request, and a restart delay with
+    /// `isFixed`. If the manifold is running and the input is optional, `settleWindowEnded` restarts it a short time
+    /// later.
     private mutating func inputBecameReady(_ dependent: MachineNode.Dependent) {
         let id = dependent.manifold
         // Allow the manifold to start again, but do not reset the number of failures. Otherwise, the delay between
@@ -187,7 +193,8 @@ extension EngineMachine {
 // MARK: Settle windows
 
 extension EngineMachine {
-    /// How long a manifold that needs a group delays its start for members that are restarting. Without this delay, the manifold would start without these members, and restart when they are ready.
+    /// How long a manifold that needs a group delays its start for members that are restarting. Without this delay, the
+    /// manifold would start without these members, and restart when they are ready.
     static let longestWaitForMembers = Duration.seconds(5)
 
     /// Whether an input is a group member that is starting or restarting, and needs only time to become ready.

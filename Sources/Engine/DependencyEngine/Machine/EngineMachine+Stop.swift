@@ -26,7 +26,8 @@ extension EngineMachine {
     /// Determines the order of the new stops and of the stops of their providers. Then asks each worker to end that
     /// does not have to wait for another worker.
     ///
-    /// Call this only after all `requestStop` calls for the current message. Otherwise, a provider could be asked to end before the engine has recorded that its dependent must stop first.
+    /// Call this only after all `requestStop` calls for the current message. Otherwise, a provider could be asked to
+    /// end before the engine has recorded that its dependent must stop first.
     mutating func orderStops() {
         guard !self.newStops.isEmpty else { return }
         let new = exchange(&self.newStops, with: [])
@@ -36,10 +37,12 @@ extension EngineMachine {
         for id in exchange(&self.undecidedStops, with: []) + reordered + new { self.askToStopInTurn(id) }
     }
 
-    /// Whether a stopping provider of this manifold must wait for it, or for its dependents, to end. False for a worker that keeps running, because such a worker continues without the provider.
+    /// Whether a stopping provider of this manifold must wait for it, or for its dependents, to end. False for a worker
+    /// that keeps running, because such a worker continues without the provider.
     private func delaysProviders(_ id: ManifoldID) -> Bool { !self.nodes[id].isRunning || self.nodes[id].isFinishedJob }
 
-    /// Searches `new` and their direct and indirect providers. Returns those manifolds that must stop, but whose workers were not asked to end yet.
+    /// Searches `new` and their direct and indirect providers. Returns those manifolds that must stop, but whose
+    /// workers were not asked to end yet.
     private func waitingStops(affectedBy new: [ManifoldID]) -> [ManifoldID] {
         var (seen, work) = (Set(new), new)
         while let id = work.popLast() {
@@ -78,13 +81,15 @@ extension EngineMachine {
 
     /// Called when a call of `Engine.withValue` no longer uses the output of the current worker.
     mutating func borrowEnded(_ id: ManifoldID) {
-        // The count is already 0 if the worker's stop has timed out waiting for these calls; see `stopWaitingForBorrowers`.
+        // The count is already 0 if the worker's stop has timed out waiting for these calls; see
+        // `stopWaitingForBorrowers`.
         guard self.nodes[id].borrowerCount > 0 else { return }
         self.nodes[id].borrowerCount -= 1
         self.askToStopInTurn(id)
     }
 
-    /// Called when a worker must stop, but calls of `Engine.withValue` still use its output after its `graceful` time limit. The stop then continues without waiting for these calls.
+    /// Called when a worker must stop, but calls of `Engine.withValue` still use its output after its `graceful` time
+    /// limit. The stop then continues without waiting for these calls.
     mutating func stopWaitingForBorrowers(of id: ManifoldID) {
         guard exchange(&self.nodes[id].borrowerCount, with: 0) > 0 else { return }
         let problem = "a call of withValue still used its value after \(self.nodes[id].stopDeadlines.graceful)"
@@ -99,7 +104,8 @@ extension EngineMachine {
         self.nodes[user].isStopping && self.allUsers(of: ids) { self.delaysProviders($0.manifold) }[user] != nil
     }
 
-    /// Speeds up the stop of a manifold. It still waits for the workers that have received its output directly, but no longer for those that only have a `Deferred` handle to it.
+    /// Speeds up the stop of a manifold. It still waits for the workers that have received its output directly, but no
+    /// longer for those that only have a `Deferred` handle to it.
     mutating func makeStopUrgent(_ id: ManifoldID) {
         guard case .stopping(let phase, var stop) = self.nodes[id].state else { return }
         stop.isUrgent = true
@@ -120,7 +126,8 @@ extension EngineMachine {
         for user in users { self.requestStop(user, .inputStopped(id)) }
     }
 
-    /// Cancels a stopping worker because the lease that it works under is lost (see `Permit`). Does not wait until its dependents have ended.
+    /// Cancels a stopping worker because the lease that it works under is lost (see `Permit`). Does not wait until its
+    /// dependents have ended.
     mutating func cancelAfterLoss(_ id: ManifoldID) {
         self.askToStop(id)
         if case .stopping(_, let stop) = self.nodes[id].state, stop.progress == .requested { self.cancelSlowStop(id) }
@@ -139,7 +146,9 @@ extension EngineMachine {
         }
     }
 
-    /// Called when `id` is no longer ready. Stops its dependents that have it as an `after` input and are still standbys, for example because they wait for a lease. A standby has not started its program yet, and must not start it until `id` is ready again.
+    /// Called when `id` is no longer ready. Stops its dependents that have it as an `after` input and are still
+    /// standbys, for example because they wait for a lease. A standby has not started its program yet, and must not
+    /// start it until `id` is ready again.
     private mutating func stopStandbys(after id: ManifoldID) {
         for dependent in self.nodes[id].dependents where dependent.isAfter && self.nodes[dependent.manifold].isStandby {
             self.requestStop(dependent.manifold, .inputStopped(id))
@@ -170,7 +179,8 @@ extension EngineMachine {
         if self.shutdown.isForced {
             self.cancel(id)
         } else {
-            // A worker that a shutdown stops early (see `stoppingFirst`) has had no time to finish its current work. So add its `drainDeadline` to its time limit.
+            // A worker that a shutdown stops early (see `stoppingFirst`) has had no time to finish its current work. So
+            // add its `drainDeadline` to its time limit.
             let drainTime = self.shutdown.stoppingFirst.isEmpty ? nil : self.nodes[id].manifold?.drainDeadline
             self.setStateTimer(id, after: self.nodes[id].stopDeadlines.graceful + (drainTime ?? .zero))
         }
@@ -239,7 +249,8 @@ extension EngineMachine {
         self.endIfFatal(id, failure)
     }
 
-    /// Whether the worker is stopped because it has failed, or because an error shuts the engine down. A program that has exited with 0 after a batch of work does not count as failed; its `inARow` is 0.
+    /// Whether the worker is stopped because it has failed, or because an error shuts the engine down. A program that
+    /// has exited with 0 after a batch of work does not count as failed; its `inARow` is 0.
     func stopFollowsFailure(_ id: ManifoldID) -> Bool {
         guard self.fatalErrors.isEmpty else { return true }
         guard case .stopping(_, let stop) = self.nodes[id].state else { return false }
@@ -303,7 +314,8 @@ extension EngineMachine {
             }
         }
         for provider in self.stopOrders.remove(id) { self.askToStopInTurn(provider) }
-        // Find the dependents that have delayed their start before `id` is removed. The removal takes `id` out of its groups, and so deletes its links to the manifolds that need these groups.
+        // Find the dependents that have delayed their start before `id` is removed. The removal takes `id` out of its
+        // groups, and so deletes its links to the manifolds that need these groups.
         let settling = self.settlingDependents(of: id)
         if self.nodes[id].isBeingRemoved { self.removeOrReplace(id) }
         for next in [id] + settling { self.startIfPossible(next) }
@@ -328,7 +340,8 @@ extension EngineMachine {
         self.startIfPossible(id)
     }
 
-    /// Restarts a manifold at its worker's request, because the worker's lease is running out. During a shutdown, the manifold stops and does not start again.
+    /// Restarts a manifold at its worker's request, because the worker's lease is running out. During a shutdown, the
+    /// manifold stops and does not start again.
     mutating func workerRequestsBounce(_ id: ManifoldID, _ reason: String) {
         if self.state == .running, self.nodes[id].isRunning {
             let delay = self.delayAfterBounce(id)

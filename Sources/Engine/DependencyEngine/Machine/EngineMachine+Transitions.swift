@@ -87,7 +87,8 @@ extension EngineMachine {
         // Transitions to `down`.
         case (_, .worker(.failed(let failure))) where failure.isNormalInShutdown && self.state != .running:
             self.transition(id, on: .worker(.ended))
-        // A worker has returned without a request to stop. This message arrives only during a shutdown, because at other times, `WorkerHandle` reports such a return as a failure.
+        // A worker has returned without a request to stop. This message arrives only during a shutdown, because at
+        // other times, `WorkerHandle` reports such a return as a failure.
         case (.running, .worker(.ended)):
             self.requestStop(id, .shutdown)
             self.transition(id, on: trigger)
@@ -96,7 +97,8 @@ extension EngineMachine {
         case (.stopping(_, let stop), .worker(.failed(let failure))): self.endedAfterStop(id, stop, failure)
         case (.stopping, .timeout): self.abandon(id)
 
-        // An operator's request changes whether the manifold may start. `bounce` and `park` also move a running manifold to `stopping`.
+        // An operator's request changes whether the manifold may start. `bounce` and `park` also move a running
+        // manifold to `stopping`.
         case (_, .request(.bounce)): self.bounce(id)
         case (_, .request(.park)): self.park(id)
         case (_, .request(.resume)): self.resumeWithInputs(id)

@@ -18,7 +18,8 @@ package struct EngineMachine: Sendable {
     var freeIDs: [ManifoldID] = []
     /// The names that were added since the last call of `takeAddedIDs()`.
     var addedIDs: [ManifoldID] = []
-    /// The nodes that may no longer be installed or needed. `releaseUnusedNames()` checks them, and frees those that are unused.
+    /// The nodes that may no longer be installed or needed. `releaseUnusedNames()` checks them, and frees those that
+    /// are unused.
     var removedIDs: [ManifoldID] = []
     /// When the engine must call `warnAboutMissingNames()`. Nil if no name is missing.
     var missingNamesCheckAt: Duration?
@@ -40,14 +41,16 @@ package struct EngineMachine: Sendable {
     package var state = EngineState.idle
     /// The stops that were decided since the last call of `orderStops()`.
     var newStops: [ManifoldID] = []
-    /// Stopping manifolds that have nothing left to wait for, unless one of the `newStops` must end before them. `orderStops()` checks this, and then asks them to end.
+    /// Stopping manifolds that have nothing left to wait for, unless one of the `newStops` must end before them.
+    /// `orderStops()` checks this, and then asks them to end.
     var undecidedStops: [ManifoldID] = []
     var stopOrders = StopOrders()
     var repeatedJobs = RepeatedJobs()
     var shutdown = ShutdownProgress()
     /// The errors that end the engine, in the order in which they occurred.
     var fatalErrors: [FatalError] = []
-    /// Why each manifold is parked, if there is a special reason such as a quarantine. An entry is removed when its manifold is resumed.
+    /// Why each manifold is parked, if there is a special reason such as a quarantine. An entry is removed when its
+    /// manifold is resumed.
     var parkReasons: [ManifoldID: String] = [:]
     /// What went wrong during the shutdown, by the name of the manifold.
     var failedStops: [String: String] = [:]
@@ -133,7 +136,8 @@ package struct EngineMachine: Sendable {
     /// Moves a manifold to the state `down`. If `hold` is `backingOff`, sets the timer for the next attempt to start.
     mutating func setDown(_ id: ManifoldID, _ hold: MachineNode.Hold?) {
         guard case .backingOff(let until, _)? = hold else { return self.setState(id, .down(hold)) }
-        // The restart delay began at the failure, so it may have passed while the worker was still stopping. In that case, the manifold may start immediately.
+        // The restart delay began at the failure, so it may have passed while the worker was still stopping. In that
+        // case, the manifold may start immediately.
         self.setState(id, .down(until > self.now ? hold : nil))
         if until > self.now { self.nodes[id].stateTimer = self.timers.insert(id, at: until) }
     }

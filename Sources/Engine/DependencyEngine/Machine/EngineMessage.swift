@@ -21,7 +21,8 @@ package enum EngineMessage: Sendable {
 
 /// What a start function or a worker reports to the engine.
 package enum WorkerMessage: Sendable {
-    /// The start function returned a worker, or a `StandbyWorker` has finished waiting. The output is nil if the worker is not ready yet.
+    /// The start function returned a worker, or a `StandbyWorker` has finished waiting. The output is nil if the worker
+    /// is not ready yet.
     case started(output: (any Output)?)
     case ready(output: (any Output)?)
     /// The start function returned a worker that begins as a standby; see `StandbyWorker`.
@@ -46,7 +47,8 @@ package enum WorkerMessage: Sendable {
     /// Something is wrong with the worker, but it continues to run. The text continues a sentence that begins with the
     /// name of the manifold.
     indirect case warns(String)
-    /// The worker asks for this much time from now to become ready or to stop; see `WorkerContext.extendTimeLimit(by:)`.
+    /// The worker asks for this much time from now to become ready or to stop; see
+    /// `WorkerContext.extendTimeLimit(by:)`.
     indirect case needsTime(Duration)
     /// The worker sets the longest time between two of its heartbeats; see `WorkerContext.expectHeartbeats(within:)`.
     indirect case heartbeatLimit(Duration)
@@ -77,14 +79,16 @@ package struct MachineFailure: Sendable {
     package var message: String
     /// The shortest delay before the next attempt to start. Only errors of the kind `failed` use this.
     package var retryAfter: Duration?
-    /// If a liveness check has failed, how long the worker was stuck before that. This time does not count as healthy for `RestartPolicy.healthyAfter`.
+    /// If a liveness check has failed, how long the worker was stuck before that. This time does not count as healthy
+    /// for `RestartPolicy.healthyAfter`.
     package var stuckFor: Duration?
     /// The original error. If it is fatal for the engine, `EngineError.fatal` contains it.
     var cause: (any Error)?
 
     /// Whether this failure counts as a clean stop if the engine is shutting down; see `ExitError`.
     var isNormalInShutdown = false
-    /// Whether a program has exited after successful work, and should restart after the shortest delay; see `ExitError`.
+    /// Whether a program has exited after successful work, and should restart after the shortest delay; see
+    /// `ExitError`.
     var isEndOfBatch = false
 
     /// Whether something went wrong. False if the worker has only asked to be restarted or parked.
@@ -98,7 +102,8 @@ package struct MachineFailure: Sendable {
     }
 }
 
-/// An error that reports that a worker or its external program has ended by itself. Its properties tell the engine when this end is not a failure.
+/// An error that reports that a worker or its external program has ended by itself. Its properties tell the engine when
+/// this end is not a failure.
 package protocol ExitError: Error {
     /// Whether this end counts as a clean stop if the engine is shutting down.
     var isNormalInShutdown: Bool { get }
@@ -154,7 +159,8 @@ package enum MachineAction: Sendable {
     case abandon(ManifoldID)
     /// Remove the references to a worker or start function that has ended, so that its memory is released.
     case ended(ManifoldID)
-    /// The manifold was removed or parked, so it cannot become ready by itself. The engine must check whether a waiting call of `Engine.ready` now has to throw an error.
+    /// The manifold was removed or parked, so it cannot become ready by itself. The engine must check whether a waiting
+    /// call of `Engine.ready` now has to throw an error.
     case obstacle(ManifoldID)
     case event(MachineEvent)
     indirect case finished(MachineOutcome)

@@ -11,7 +11,8 @@ package struct MachineNode: Sendable {
         package var kind: InputKind
         /// Whether the input is required only at the start; see `Resource.after`.
         package var isAfter = false
-        /// Whether the worker has waited for this deferred input during its latest start, in `Deferred.value(timeout:)`. Becomes false when the provider is ready.
+        /// Whether the worker has waited for this deferred input during its latest start, in
+        /// `Deferred.value(timeout:)`. Becomes false when the provider is ready.
         var isAwaited = false
         /// The resource group that this input comes from, as an index in `EngineMachine.groups`. Nil if the manifold
         /// needs `provider` by its name.
@@ -69,7 +70,8 @@ package struct MachineNode: Sendable {
         }
 
         let reason: StopReason
-        /// Whether the stop skips the `StopOrder`, and so does not wait for workers that only have a `Deferred` handle. It still waits for the workers that have received the output directly.
+        /// Whether the stop skips the `StopOrder`, and so does not wait for workers that only have a `Deferred` handle.
+        /// It still waits for the workers that have received the output directly.
         var isUrgent: Bool
         var progress = Progress.waitingForDependents
         /// Why the manifold must not restart after its worker has ended. Nil if it may restart.
@@ -104,12 +106,14 @@ package struct MachineNode: Sendable {
     var borrowerCount = 0
     /// Whether the manifold is removed or replaced as soon as its worker has ended.
     var isBeingRemoved = false
-    /// Whether the manifold was parked individually, and not only through its prefix. If so, it stays parked when the prefix is resumed.
+    /// Whether the manifold was parked individually, and not only through its prefix. If so, it stays parked when the
+    /// prefix is resumed.
     var hasOwnPark = false
     /// True if the latest worker had to stop because it used the output of a group member that has stopped. Other
     /// members may stop soon too, so the engine waits for the settle window before the next start.
     var hasLostMember = false
-    /// Whether the start is delayed beyond the settle window, because members of a needed group are restarting. `settleTimer` then limits this longer delay.
+    /// Whether the start is delayed beyond the settle window, because members of a needed group are restarting.
+    /// `settleTimer` then limits this longer delay.
     var waitsForMembers = false
     /// When the latest start or stop began.
     var changeBegan = Duration.zero
@@ -119,9 +123,11 @@ package struct MachineNode: Sendable {
     var delayingInput = 0
     /// Whether the worker is a standby that still waits, for example for a lease; see `StandbyWorker`.
     var isStandby = false
-    /// What the worker waits for, if it has reported that it is a standby and is not meant to be ready now. Nil otherwise. See `WorkerContext.waits(for:onPurpose:)`.
+    /// What the worker waits for, if it has reported that it is a standby and is not meant to be ready now. Nil
+    /// otherwise. See `WorkerContext.waits(for:onPurpose:)`.
     var offReason: String?
-    /// The later deadline that the worker has requested for becoming ready or for stopping; see `WorkerContext.extendTimeLimit(by:)`.
+    /// The later deadline that the worker has requested for becoming ready or for stopping; see
+    /// `WorkerContext.extendTimeLimit(by:)`.
     var extendedUntil = Duration.zero
 
     /// How often a manifold with this name was started. This number also identifies the latest worker.

@@ -8,7 +8,8 @@ struct ReadyWaits {
         case blocked(String, obstacle: ManifoldID)
     }
 
-    /// The pending calls by their ids. `names` contains all manifolds that a call waits for. `missing` contains those that were not ready at the last full check, and have not become ready since.
+    /// The pending calls by their ids. `names` contains all manifolds that a call waits for. `missing` contains those
+    /// that were not ready at the last full check, and have not become ready since.
     private var waits: [UInt64: (names: [String], missing: Set<String>)] = [:]
     private var waitsByName: [String: Set<UInt64>] = [:]
 

@@ -19,7 +19,8 @@ enum ScopeOwner: Sendable {
     case runTime
 }
 
-/// The names that a block `Graph(prefix:) { ... }` has declared. The engine uses them to resolve the names of inputs. They stay the same if individual manifolds of the block are uninstalled.
+/// The names that a block `Graph(prefix:) { ... }` has declared. The engine uses them to resolve the names of inputs.
+/// They stay the same if individual manifolds of the block are uninstalled.
 struct ScopeDeclaration: Sendable {
     let block: PrefixBlock
     let owner: ScopeOwner
@@ -49,14 +50,17 @@ struct ScopeDeclaration: Sendable {
 }
 
 extension Manifold {
-    /// Returns a copy in which the names of inputs and groups include their prefixes. Each name gets the prefix of the nearest enclosing block that declares it. A name that no enclosing block declares stays unchanged.
+    /// Returns a copy in which the names of inputs and groups include their prefixes. Each name gets the prefix of the
+    /// nearest enclosing block that declares it. A name that no enclosing block declares stays unchanged.
     func resolved(in declaration: (_ prefix: String) -> ScopeDeclaration?) -> Manifold {
         guard let prefix = self.prefix else { return self }
         var (scopes, next) = ([ScopeDeclaration](), Optional(prefix))
         while let current = next {
             let scope = declaration(current)
             if let scope { scopes.append(scope) }
-            // Continue with the block that encloses this one in the source code, which is not always the parent prefix. For example, if `acme` and `acme/eu` are declared side by side, the inputs in `acme/eu` do not refer to manifolds in `acme`.
+            // Continue with the block that encloses this one in the source code, which is not always the parent prefix.
+            // For example, if `acme` and `acme/eu` are declared side by side, the inputs in `acme/eu` do not refer to
+            // manifolds in `acme`.
             next = scope?.block.container ?? current.parentPrefix
         }
         func fullName(of name: String, isGroup: Bool) -> String {
@@ -117,7 +121,8 @@ struct Scopes: Sendable {
         self.subtree(prefix).flatMap { self.all[$0]?.members ?? [] }.sorted()
     }
 
-    /// Returns `prefix`, and the prefixes that were declared inside its block. Prefixes under it that were installed by other calls are left out.
+    /// Returns `prefix`, and the prefixes that were declared inside its block. Prefixes under it that were installed by
+    /// other calls are left out.
     func declared(with prefix: String) -> Set<String> {
         var prefixes = Set([prefix])
         for nested in self.subtree(prefix) {

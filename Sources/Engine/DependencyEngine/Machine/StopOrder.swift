@@ -1,7 +1,9 @@
 /// Orders the stops of related workers. A worker is asked to stop when no other stopping worker uses it, directly or
 /// indirectly.
 ///
-/// Every kind of input counts as a use. A worker also uses a provider indirectly if finished jobs or manifolds that are down lie between them. But it does not use the provider through a worker that keeps running, because that worker can continue without the provider.
+/// Every kind of input counts as a use. A worker also uses a provider indirectly if finished jobs or manifolds that are
+/// down lie between them. But it does not use the provider through a worker that keeps running, because that worker can
+/// continue without the provider.
 ///
 /// Manifolds that use each other in a cycle form one *component*, and every other manifold is a component of its own.
 /// The members of a component wait together for their users outside the component.
@@ -10,7 +12,8 @@ struct StopOrder: Sendable {
         var members: [ManifoldID] = []
         /// The components that this one uses, once for each input.
         var providers: [Int] = []
-        /// How many inputs lead from this component to other components that must stop first. At 0, the members of this component may be asked to stop.
+        /// How many inputs lead from this component to other components that must stop first. At 0, the members of this
+        /// component may be asked to stop.
         var userCount = 0
         var stoppingCount = 0
 
@@ -24,7 +27,8 @@ struct StopOrder: Sendable {
 
     /// Finds the strongly connected components with Kosaraju's algorithm.
     ///
-    /// - Parameter users: the direct dependents of each manifold whose stop must be ordered. Each dependent must be a key too.
+    /// - Parameter users: the direct dependents of each manifold whose stop must be ordered. Each dependent must be a
+    ///   key too.
     init(users: [ManifoldID: [ManifoldID]], isStopping: (ManifoldID) -> Bool) {
         self.users = users
         var providers: [ManifoldID: [ManifoldID]] = [:]
@@ -49,7 +53,8 @@ struct StopOrder: Sendable {
             }
             self.components.append(component)
         }
-        // Count the users of each component. Go in reverse order, because the array contains each component after its providers, and a count must be complete before it is passed on to them.
+        // Count the users of each component. Go in reverse order, because the array contains each component after its
+        // providers, and a count must be complete before it is passed on to them.
         for index in self.components.indices.reversed() where !self.components[index].isDone {
             for provider in self.components[index].providers { self.components[provider].userCount += 1 }
         }
@@ -89,7 +94,8 @@ struct StopOrder: Sendable {
         return next.sorted()
     }
 
-    /// Returns the manifolds in the order in which a depth-first search finishes them. The search has its own stack, because recursion along a long chain could overflow the thread's stack.
+    /// Returns the manifolds in the order in which a depth-first search finishes them. The search has its own stack,
+    /// because recursion along a long chain could overflow the thread's stack.
     private static func postOrder(_ edges: [ManifoldID: [ManifoldID]]) -> [ManifoldID] {
         var order: [ManifoldID] = []
         var seen: Set<ManifoldID> = []
@@ -109,7 +115,8 @@ struct StopOrder: Sendable {
 /// The orders of all stops that are in progress. Each new stop gets its own `StopOrder`, so unrelated stops do not have
 /// to be ordered again.
 ///
-/// A manifold can be in several orders. Only the latest of them decides when it is asked to stop. That order also contains all users of the manifold, so two orders never wait for each other.
+/// A manifold can be in several orders. Only the latest of them decides when it is asked to stop. That order also
+/// contains all users of the manifold, so two orders never wait for each other.
 struct StopOrders: Sendable {
     private var orders: [Int: (order: StopOrder, waitingCount: Int)] = [:]
     private var lastOrder = 0
@@ -124,7 +131,8 @@ struct StopOrders: Sendable {
         self.followed[id].flatMap { self.orders[$0]?.order.awaitedUsers(of: id) } ?? []
     }
 
-    /// Adds an order, which from now on decides when its manifolds are asked to stop. Returns the manifolds that were waiting in an earlier order, so that the caller can check them again.
+    /// Adds an order, which from now on decides when its manifolds are asked to stop. Returns the manifolds that were
+    /// waiting in an earlier order, so that the caller can check them again.
     mutating func add(_ order: StopOrder) -> [ManifoldID] {
         let moved = order.stopping.filter { self.followed[$0] != nil }.sorted()
         for id in moved { self.endWait(of: id) }
@@ -149,7 +157,8 @@ struct StopOrders: Sendable {
         return due.sorted()
     }
 
-    /// Records that a manifold no longer waits to be asked to stop. Also deletes its order if no other manifold waits in that order.
+    /// Records that a manifold no longer waits to be asked to stop. Also deletes its order if no other manifold waits
+    /// in that order.
     private mutating func endWait(of id: ManifoldID) {
         guard let number = self.followed.removeValue(forKey: id) else { return }
         self.orders[number]?.waitingCount -= 1

@@ -28,13 +28,15 @@ package struct TransitionHistory: Sendable {
     package static let capacity = 4_096
 
     private var ring: [Transition] = []
-    /// For each manifold index that was freed for reuse, the value of `count` at that time. Earlier transitions with this index belong to a removed manifold, and are hidden.
+    /// For each manifold index that was freed for reuse, the value of `count` at that time. Earlier transitions with
+    /// this index belong to a removed manifold, and are hidden.
     private var releases: [ManifoldID: Int] = [:]
     private var count = 0
     private var times: [Times] = []
     /// When the engine began to run.
     package private(set) var runAt: Duration?
-    /// When the engine's initial start was complete: the first time at which no manifold was starting or stopping, after at least one manifold had been started.
+    /// When the engine's initial start was complete: the first time at which no manifold was starting or stopping,
+    /// after at least one manifold had been started.
     package private(set) var firstSettledAt: Duration?
     private var hasStarted = false
 
@@ -72,7 +74,8 @@ package struct TransitionHistory: Sendable {
             if self.times[id].firstReady == nil { self.times[id].firstReady = at }
         case .stopping: self.times[id].lastChangeBegan = at
         case .stopped:
-            // `lastChangeBegan` is nil if the worker has ended by itself before the engine asked it to stop. Then there is no stop to measure.
+            // `lastChangeBegan` is nil if the worker has ended by itself before the engine asked it to stop. Then there
+            // is no stop to measure.
             if let began = self.times[id].lastChangeBegan { self.times[id].stopDuration = at - began }
         case .started, .failed, .bounced, .parked, .resumed, .abandoned, .uninstalled, .warning, .engine:
             break

@@ -15,7 +15,8 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
     /// The manifolds in the order in which they are listed. They do not start in this order, but in the order of their
     /// dependencies.
     public internal(set) var manifolds: [Manifold]
-    /// The blocks `Graph(prefix:) { ... }` in this graph, including those without manifolds. Each block comes after the block that contains it.
+    /// The blocks `Graph(prefix:) { ... }` in this graph, including those without manifolds. Each block comes after the
+    /// block that contains it.
     var blocks: [PrefixBlock] = []
 
     /// Creates a graph of the listed manifolds. Rethrows the error of the closure.
@@ -46,7 +47,9 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
 
     /// Creates a scope: a part of a program that can exist many times, such as the workers of one tenant.
     ///
-    /// Each manifold gets the name `prefix/name`. The engine looks for the provider of an input in this scope first, and then in the enclosing scopes. Likewise, a group member joins the group of the nearest scope in which a manifold needs that group. An engine accepts only one declaration of each prefix.
+    /// Each manifold gets the name `prefix/name`. The engine looks for the provider of an input in this scope first,
+    /// and then in the enclosing scopes. Likewise, a group member joins the group of the nearest scope in which a
+    /// manifold needs that group. An engine accepts only one declaration of each prefix.
     ///
     /// - Throws: The error of the closure.
     public init(
@@ -100,7 +103,8 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
         return graph
     }
 
-    /// Returns a copy in which `manifold` replaces the manifold of the same name. The new manifold also joins the groups of the old one.
+    /// Returns a copy in which `manifold` replaces the manifold of the same name. The new manifold also joins the
+    /// groups of the old one.
     ///
     /// - Throws: `GraphError.notInGraph` if the graph has no manifold of this name. So a test that misspells the name
     ///   fails, instead of running the real worker.

@@ -141,7 +141,8 @@ extension Manifold {
     /// ```
     ///
     /// The value is computed again when an input has restarted. If `compute` throws an error, the manifold has failed.
-    /// The optional closure `ready` checks whether the value can be used, and throws an error if not. See `Readiness` and `Liveness`.
+    /// The optional closure `ready` checks whether the value can be used, and throws an error if not. See `Readiness`
+    /// and `Liveness`.
     public static func computed<each I: Input, Value: Sendable>(
         _ resource: Resource<Value>,
         needs input: repeat each I,
@@ -221,7 +222,8 @@ extension Manifold {
         )
     }
 
-    /// Adapts a `ready:` closure that takes a part of a worker, such as its service or value, so that it takes the worker itself.
+    /// Adapts a `ready:` closure that takes a part of a worker, such as its service or value, so that it takes the
+    /// worker itself.
     static func probe<W: Worker, Part: Sendable>(
         _ ready: (@Sendable @concurrent (Part) async throws -> Void)?,
         of part: @escaping @Sendable (W) -> Part

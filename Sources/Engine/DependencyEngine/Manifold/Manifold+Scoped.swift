@@ -16,9 +16,12 @@ extension Manifold {
     /// manifold ready. `provide` returns when the manifold must stop and its dependents have ended, or when the task is
     /// cancelled.
     ///
-    /// The code before `provide` counts as the start function, so the engine cancels it if it takes too long or the manifold must stop. The code after `provide` has the usual time to stop. If `body` throws an error, or returns before the manifold must stop, the manifold has failed.
+    /// The code before `provide` counts as the start function, so the engine cancels it if it takes too long or the
+    /// manifold must stop. The code after `provide` has the usual time to stop. If `body` throws an error, or returns
+    /// before the manifold must stop, the manifold has failed.
     ///
-    /// The optional closure `ready` checks whether the value can be used, and throws an error if not. See `Readiness` and `Liveness`. To report readiness and heartbeats yourself instead, use `WorkerContext.current` in `body`.
+    /// The optional closure `ready` checks whether the value can be used, and throws an error if not. See `Readiness`
+    /// and `Liveness`. To report readiness and heartbeats yourself instead, use `WorkerContext.current` in `body`.
     public static func scoped<each I: Input, Value: Sendable>(
         _ resource: Resource<Value>,
         needs input: repeat each I,
@@ -96,7 +99,8 @@ private struct ScopeWorker<Value: Sendable>: Worker {
             try await provide.result.value()
         } onCancel: {
             Task.detached(executorPreference: WorkerThreads.shared) {
-                // If the task is in a blocking call, wait for that call to return before cancelling the task. Cancelling earlier would not interrupt the call, but would interrupt the clean-up that follows it.
+                // If the task is in a blocking call, wait for that call to return before cancelling the task.
+                // Cancelling earlier would not interrupt the call, but would interrupt the clean-up that follows it.
                 let deadline = ContinuousClock.now + handle.manifold.deadlines.cancelled / 2
                 while WorkerThreads.shared.isUsed(by: handle), .now < deadline {
                     try? await EngineClock.real.sleep(for: .milliseconds(5))

@@ -32,11 +32,13 @@ public struct Manifold: Sendable {
         }
     }
 
-    /// The kind of declaration, such as a worker or a job. It determines which readiness and liveness options are valid.
+    /// The kind of declaration, such as a worker or a job. It determines which readiness and liveness options are
+    /// valid.
     package enum Form: Sendable {
         /// The user's code keeps running, and has a `WorkerContext`.
         case worker
-        /// The manifold only provides a value, as with `computed`. After the start, none of the user's code runs except the `ready:` closure.
+        /// The manifold only provides a value, as with `computed`. After the start, none of the user's code runs except
+        /// the `ready:` closure.
         case value
         /// The manifold is ready when its work is done. It then no longer uses its inputs, and stays ready if they
         /// restart.
@@ -47,7 +49,8 @@ public struct Manifold: Sendable {
 
     /// The manifold's name, which is also the name of the resource that it provides.
     public internal(set) var name: String
-    /// The prefixes of the blocks `Graph(prefix:) { ... }` that contain the manifold, outermost first, such as `tenants` and `tenants/north`.
+    /// The prefixes of the blocks `Graph(prefix:) { ... }` that contain the manifold, outermost first, such as
+    /// `tenants` and `tenants/north`.
     var prefixes: [String] = []
     /// Where the manifold was declared, as `Module/File.swift:line`.
     package var site: String
@@ -79,11 +82,13 @@ public struct Manifold: Sendable {
     /// Whether a graceful shutdown stops this manifold and its users before it asks any other worker to drain. This
     /// includes users with a deferred input.
     package var stopsFirst = false
-    /// Whether the manifold stays parked after its installation. It starts only when an operator resumes it, or resumes a manifold that requires it.
+    /// Whether the manifold stays parked after its installation. It starts only when an operator resumes it, or resumes
+    /// a manifold that requires it.
     package var startsOnRequest = false
     /// Whether this is a job that runs once for each request, and is not repeated after a failure or a reload.
     package var isManualJob = false
-    /// Whether the manifold was declared in a file such as `holdfast.yaml`, and not in Swift. A reload then does not restart the worker just because `site` has changed, since `settings` contains the whole declaration.
+    /// Whether the manifold was declared in a file such as `holdfast.yaml`, and not in Swift. A reload then does not
+    /// restart the worker just because `site` has changed, since `settings` contains the whole declaration.
     package var isFromFile = false
     /// The reason to install the manifold as parked, such as a quarantine. Nil if the manifold may start.
     package var parkReason: String?
@@ -215,7 +220,8 @@ extension Manifold {
         return self.liveness?.problem
     }
 
-    /// The prefix of the innermost block that contains the manifold, such as `tenants/north` for `tenants/north/mailer`. Nil outside such blocks.
+    /// The prefix of the innermost block that contains the manifold, such as `tenants/north` for
+    /// `tenants/north/mailer`. Nil outside such blocks.
     var prefix: String? { self.prefixes.last }
 
     package var isJob: Bool { self.form == .job }

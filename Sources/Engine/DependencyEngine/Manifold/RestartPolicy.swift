@@ -31,7 +31,8 @@ public struct RestartPolicy: Sendable, Hashable {
     /// Earlier failures no longer count after the manifold has been ready for this time, or for twice its last restart
     /// delay if that is longer.
     public var healthyAfter: Duration
-    /// After this number of failures in a row, `exhausted` decides what happens next. For example, a budget of 4 allows the first attempt and three retries. The number must be at least 1. Nil means that there is no limit.
+    /// After this number of failures in a row, `exhausted` decides what happens next. For example, a budget of 4 allows
+    /// the first attempt and three retries. The number must be at least 1. Nil means that there is no limit.
     public var budget: Int?
     /// What happens after `budget` failures in a row.
     public var exhausted: Exhausted
@@ -93,7 +94,9 @@ public enum Readiness: Sendable, Hashable {
     case signalled(within: Duration?)
     /// The manifold is ready when the closure that was declared as `ready:` returns without an error.
     ///
-    /// The engine calls this closure repeatedly until it succeeds. The first pause is 50 ms, and the pauses grow until the interval between calls is `every`. The manifold fails if the closure has not succeeded when the time `within` has passed since the start function returned.
+    /// The engine calls this closure repeatedly until it succeeds. The first pause is 50 ms, and the pauses grow until
+    /// the interval between calls is `every`. The manifold fails if the closure has not succeeded when the time
+    /// `within` has passed since the start function returned.
     case probed(every: Duration = .milliseconds(500), within: Duration = .seconds(30))
 
     /// The manifold is ready when its worker calls `WorkerContext.ready()`, however long that takes.

@@ -5,9 +5,13 @@ import Logging
 ///
 /// The closure of `Manifold.computed` counts as a start function, and that of `Manifold.job` as a worker.
 public enum Verdict: Error, Sendable, CustomStringConvertible {
-    /// Stops the manifold without a restart, because trying again would not help. The text is the reason. The manifold stays down until you call `Engine.resume(_:)` or one of its inputs, even a deferred one, becomes ready again. This is not counted as a failure. If `Manifold.classifying(_:)` returns this verdict for an error, the engine logs and reports that error.
+    /// Stops the manifold without a restart, because trying again would not help. The text is the reason. The manifold
+    /// stays down until you call `Engine.resume(_:)` or one of its inputs, even a deferred one, becomes ready again.
+    /// This is not counted as a failure. If `Manifold.classifying(_:)` returns this verdict for an error, the engine
+    /// logs and reports that error.
     ///
-    /// If the manifold was still starting, and an input became ready during that start, the engine starts the manifold again at once, because it may have just missed that input.
+    /// If the manifold was still starting, and an input became ready during that start, the engine starts the manifold
+    /// again at once, because it may have just missed that input.
     case park(String)
     /// The worker must restart immediately. The text is the reason. The workers that use the output of this worker
     /// restart too. This is not counted as a failure.

@@ -61,7 +61,8 @@ extension Engine {
     /// not ready, or `name` itself. The chain ends at a manifold that is parked.
     func rootCause(of name: String) -> (name: String, text: String) {
         guard var id = self.machine.ids[name] else { return (name, "\(name) (unknown: not installed)") }
-        // Stop at a manifold that is being removed, because its inputs are outdated and can form a cycle with the inputs of new manifolds.
+        // Stop at a manifold that is being removed, because its inputs are outdated and can form a cycle with the
+        // inputs of new manifolds.
         var seen: Set<ManifoldID> = []
         while seen.insert(id).inserted, !self.machine.nodes[id].isBeingRemoved,
             self.machine.manifoldState(id) != .parked

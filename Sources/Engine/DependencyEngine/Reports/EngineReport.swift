@@ -73,7 +73,8 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
     /// The file name of the plugin that declares the manifold, or `built in` if the manifold was compiled into the
     /// program. Nil if no manifold of this name is installed.
     public var origin: String?
-    /// True while the worker waits on purpose, for example for a lease that another program holds. The worker is then healthy, but not ready. Otherwise nil.
+    /// True while the worker waits on purpose, for example for a lease that another program holds. The worker is then
+    /// healthy, but not ready. Otherwise nil.
     public var standby: Bool?
     /// What a `ReportingWorker` reports about itself. Only `Engine.detailedReport(within:)` asks for these details.
     public var details: [String: String]?

@@ -3,7 +3,8 @@
 public struct Explanation: Sendable, Hashable, Codable {
     /// The name of the manifold.
     public var name: String
-    /// How the parent in the tree of explanations depends on this manifold. Nil at the root of the tree. A deferred input is shown as required while the parent waits for its value.
+    /// How the parent in the tree of explanations depends on this manifold. Nil at the root of the tree. A deferred
+    /// input is shown as required while the parent waits for its value.
     public var kind: InputKind?
     /// The state of the manifold.
     public var state: ManifoldState
@@ -33,7 +34,8 @@ public struct Explanation: Sendable, Hashable, Codable {
 
     /// The manifolds that keep this one from running, and that do not wait for another manifold themselves.
     ///
-    /// Each cause appears once, and causes that are reached through required inputs come first. If this manifold does not wait for another manifold, it is itself the first entry.
+    /// Each cause appears once, and causes that are reached through required inputs come first. If this manifold does
+    /// not wait for another manifold, it is itself the first entry.
     public var rootCauses: [Explanation] { self.causes().map(\.cause) }
 
     /// The first ten root causes as text, each with the shortest chain of dependents that leads to this manifold. Has
@@ -58,7 +60,8 @@ public struct Explanation: Sendable, Hashable, Codable {
         "\(self.name)\(self.origin.map { " [\($0)]" } ?? ""): \(self.state.rawValue): \(self.reason)"
     }
 
-    /// Returns the root causes, each with the chain of dependents that leads to this manifold. A first breadth-first search follows only required inputs, and a second one follows all inputs.
+    /// Returns the root causes, each with the chain of dependents that leads to this manifold. A first breadth-first
+    /// search follows only required inputs, and a second one follows all inputs.
     private func causes() -> [(cause: Explanation, path: [String])] {
         // A manifold can occur several times in the tree, but only one occurrence lists its inputs.
         var (inputs, work) = ([String: [Explanation]](), [self])

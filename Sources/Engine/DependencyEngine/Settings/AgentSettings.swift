@@ -1,15 +1,18 @@
 /// The settings of an agent or a plugin, or a section of them. Give each property a default value.
 ///
-/// A nested settings type that is used in an array, a dictionary or an optional property must also conform to this protocol, so that the agent can create its default values.
+/// A nested settings type that is used in an array, a dictionary or an optional property must also conform to this
+/// protocol, so that the agent can create its default values.
 public protocol AgentSettings: Codable, Equatable, Sendable {
     /// Creates the default values, which apply to all keys that the operator has not set.
     init()
     /// Throws an error if a value is not allowed, usually a `ConfigurationError` that names the key and the allowed
     /// values.
     func validate() throws
-    /// The settings that a reload does not change, such as `http` or `http.port`. Their new values apply only after a restart of the agent.
+    /// The settings that a reload does not change, such as `http` or `http.port`. Their new values apply only after a
+    /// restart of the agent.
     static var restartKeys: [String] { get }
-    /// The settings that running workers read through `Setting.current`. Usually, a reload warns if a setting has changed that no worker has as an input. It does not warn about these settings.
+    /// The settings that running workers read through `Setting.current`. Usually, a reload warns if a setting has
+    /// changed that no worker has as an input. It does not warn about these settings.
     static var liveKeys: [String] { get }
 }
 
@@ -39,7 +42,8 @@ public struct ConfigurationError: ExitStatusError, Hashable, CustomStringConvert
     public init(_ description: String) { self.description = description }
 }
 
-/// Describes what is wrong with the value of a setting. The text follows the setting's name in a message, for example "must not be empty".
+/// Describes what is wrong with the value of a setting. The text follows the setting's name in a message, for example
+/// "must not be empty".
 package struct SettingProblem: Error {
     package let text: String
 

@@ -1,6 +1,7 @@
 import HoldfastUtilities
 
-/// Installs a graph that depends on settings, and updates its workers when the settings change, as an agent's reload does. Use it in tests, and in programs that are not agents.
+/// Installs a graph that depends on settings, and updates its workers when the settings change, as an agent's reload
+/// does. Use it in tests, and in programs that are not agents.
 ///
 /// Thread-safe, but call `reload` from only one task at a time. An engine can have one such graph.
 public struct ReloadableGraph<Settings: Equatable & Sendable>: Sendable {

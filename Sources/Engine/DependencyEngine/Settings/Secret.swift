@@ -2,7 +2,8 @@ import HoldfastUtilities
 
 /// A setting such as a password, which the agent never shows and does not pass on to programs.
 ///
-/// Printing or encoding a secret gives the placeholder `<secret>`. If the secret has six or more characters, the agent also replaces its text with this placeholder in log lines and errors.
+/// Printing or encoding a secret gives the placeholder `<secret>`. If the secret has six or more characters, the agent
+/// also replaces its text with this placeholder in log lines and errors.
 public struct Secret: Codable, Hashable, Sendable, CustomStringConvertible, CustomReflectable {
     /// The default for a secret that the operator must set.
     public static let required = Secret("")

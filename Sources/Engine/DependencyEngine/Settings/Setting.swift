@@ -10,12 +10,14 @@ public struct Setting<Value: Equatable & Sendable>: Input {
     /// Creates settings that never change, for example for a test.
     public init(_ value: Value) { self.value = value }
 
-    /// The value from the latest reload of the settings. During a reload, the closure that declares the graph of the agent or of a plugin already gets the new value.
+    /// The value from the latest reload of the settings. During a reload, the closure that declares the graph of the
+    /// agent or of a plugin already gets the new value.
     public var current: Value {
         Graph.isBeingDeclared ? self.value : self.source?.latest().flatMap { $0 as? Value } ?? self.value
     }
 
-    /// Calls the closure `graph` with a `Setting` for `value`, and returns the graph. During this call, the setting's `current` returns `value`. Afterwards, it returns the result of `latest`.
+    /// Calls the closure `graph` with a `Setting` for `value`, and returns the graph. During this call, the setting's
+    /// `current` returns `value`. Afterwards, it returns the result of `latest`.
     package static func declare(_ value: Value, latest: @escaping @Sendable () -> Value?, graph: (Self) throws -> Graph)
         rethrows -> Graph
     {
@@ -24,7 +26,8 @@ public struct Setting<Value: Equatable & Sendable>: Input {
         return try Graph.$isBeingDeclared.withValue(true) { try graph(setting) }
     }
 
-    /// Returns one property of the value as a setting of its own, such as `settings.http`. A reload updates that setting too.
+    /// Returns one property of the value as a setting of its own, such as `settings.http`. A reload updates that
+    /// setting too.
     public subscript<Part>(dynamicMember path: any KeyPath<Value, Part> & Sendable) -> Setting<Part> {
         var part = Setting<Part>(self.value[keyPath: path])
         part.source = self.source.map { whole in
@@ -37,7 +40,8 @@ public struct Setting<Value: Equatable & Sendable>: Input {
     @_documentation(visibility: internal)
     public var edges: [InputEdge] { [InputEdge(DeclaredSetting(self.value, source: self.source))] }
 
-    /// Returns the argument for the start function: the setting's value from the last reload before the worker was started.
+    /// Returns the argument for the start function: the setting's value from the last reload before the worker was
+    /// started.
     @_documentation(visibility: internal)
     public func received(from values: InputValues) -> Value {
         guard let source = self.source else { return self.value }
@@ -47,7 +51,8 @@ public struct Setting<Value: Equatable & Sendable>: Input {
 }
 
 extension Setting where Value: RandomAccessCollection, Value.Element: Equatable & Sendable {
-    /// Returns the element that is now at `position`, as a setting that never changes. Reloads do not update it, because after a reload the position could be invalid or contain another element.
+    /// Returns the element that is now at `position`, as a setting that never changes. Reloads do not update it,
+    /// because after a reload the position could be invalid or contain another element.
     public subscript(position: Value.Index) -> Setting<Value.Element> { Setting<Value.Element>(self.current[position]) }
 }
 
@@ -79,6 +84,7 @@ package func areEqual(_ left: Any, _ right: Any) -> Bool {
 }
 
 extension Graph {
-    /// True while a closure declares a graph. `Setting.current` then returns the value that was passed to the closure, so that the closure cannot mix old and new settings.
+    /// True while a closure declares a graph. `Setting.current` then returns the value that was passed to the closure,
+    /// so that the closure cannot mix old and new settings.
     @TaskLocal static var isBeingDeclared = false
 }

@@ -7,7 +7,8 @@ import HoldfastUtilities
 final class EngineThread: SerialExecutor {
     static let shared = EngineThread()
 
-    /// The longest time for which the thread sleeps. Time in which the computer is suspended does not count towards a sleep, so timers can be late after a suspension. This limit keeps that delay short.
+    /// The longest time for which the thread sleeps. Time in which the computer is suspended does not count towards a
+    /// sleep, so timers can be late after a suspension. This limit keeps that delay short.
     private static let longestSleep = Duration.seconds(60)
 
     private enum Work {
@@ -83,7 +84,8 @@ final class EngineThread: SerialExecutor {
                 }
             }
             work.removeAll(keepingCapacity: work.capacity <= 1_024)
-            // If the semaphore is signalled just after this wait has timed out, the next wait returns early. That is harmless.
+            // If the semaphore is signalled just after this wait has timed out, the next wait returns early. That is
+            // harmless.
             if let sleep { self.wakeUp.wait(upTo: sleep) }
         }
     }

@@ -6,7 +6,8 @@ import DequeModule
 /// The limit begins at the number of cores, because more threads would only make each computing job slower. The limit
 /// grows while jobs block. Each worker has its own limit, so the requests of a busy server do not delay other workers.
 struct ThreadShare<Job> {
-    /// After this many calls of `adjust` in which no job has ended, the limit grows even if the jobs compute and do not block. Otherwise, endless computations would keep the worker's other tasks from ever running.
+    /// After this many calls of `adjust` in which no job has ended, the limit grows even if the jobs compute and do not
+    /// block. Otherwise, endless computations would keep the worker's other tasks from ever running.
     static var patience: Int { 100 }
 
     private let cores: Int
@@ -41,12 +42,14 @@ struct ThreadShare<Job> {
         return self.next()
     }
 
-    /// Raises the limit on concurrent jobs if the running jobs seem blocked, and lowers it if they compute. Returns a waiting job if it may now run. Call this regularly while jobs wait.
+    /// Raises the limit on concurrent jobs if the running jobs seem blocked, and lowers it if they compute. Returns a
+    /// waiting job if it may now run. Call this regularly while jobs wait.
     ///
     /// - Parameter isComputing: whether the worker's latest jobs use all cores.
     mutating func adjust(isComputing: Bool) -> Job? {
         self.checksWithoutEnd += 1
-        // While jobs still end, grow to at most 16 jobs per core. Jobs that only wait for the same lock also look blocked, and more threads would not help them.
+        // While jobs still end, grow to at most 16 jobs per core. Jobs that only wait for the same lock also look
+        // blocked, and more threads would not help them.
         let hasShortCalls = !isComputing && self.limit < 16 * self.cores
         if hasShortCalls || self.checksWithoutEnd > (isComputing ? Self.patience : 1) {
             self.limit = self.admittedCount + 1

@@ -14,7 +14,8 @@ final class WorkerThreads: TaskExecutor {
 
     /// The highest number of threads.
     private static let limit = 2_048
-    /// The highest number of threads as long as the existing threads still begin new jobs. It is lower than `limit`, because threads that only wait for the same lock also look blocked, and more threads would not help them.
+    /// The highest number of threads as long as the existing threads still begin new jobs. It is lower than `limit`,
+    /// because threads that only wait for the same lock also look blocked, and more threads would not help them.
     private static let limitWithProgress = 128 + coreCount
     /// How long jobs may wait for a thread before another one is added.
     private static let longestWait = Duration.milliseconds(10)
@@ -26,7 +27,8 @@ final class WorkerThreads: TaskExecutor {
         let part: UnownedJob
         /// The worker that the task belongs to. Nil for other tasks, for example the one that writes log lines.
         let worker: WorkerHandle?
-        /// Set if the task runs a readiness or liveness check. Such a job does not count towards the worker's limit on concurrent jobs (see `ThreadShare`).
+        /// Set if the task runs a readiness or liveness check. Such a job does not count towards the worker's limit on
+        /// concurrent jobs (see `ThreadShare`).
         var probe: ProbeExecutor?
     }
 
@@ -53,7 +55,8 @@ final class WorkerThreads: TaskExecutor {
         var threads: [Activity] = []
         /// The number of threads that sleep and were not woken yet.
         var sleepingCount = 0
-        /// Whether a thread was woken and has not looked for a job yet. No other thread is woken meanwhile, because this thread wakes the next one if more jobs wait.
+        /// Whether a thread was woken and has not looked for a job yet. No other thread is woken meanwhile, because
+        /// this thread wakes the next one if more jobs wait.
         var isWaking = false
         /// How many jobs the threads have begun.
         var begunCount = 0
@@ -62,7 +65,8 @@ final class WorkerThreads: TaskExecutor {
         /// Counts the calls of `warnAboutLongJobs`. While jobs run, it is called once a second.
         var seconds = 0
         var isCountingSeconds = false
-        /// Surplus idle threads do not exit until `seconds` reaches this value. Jobs have blocked recently, so these threads will probably be needed again.
+        /// Surplus idle threads do not exit until `seconds` reaches this value. Jobs have blocked recently, so these
+        /// threads will probably be needed again.
         var keepsThreadsUntil = 0
 
         /// Whether the caller must wake a thread because of the waiting jobs.
@@ -105,7 +109,8 @@ final class WorkerThreads: TaskExecutor {
     /// Whether a task of this worker runs or waits for a thread.
     func isUsed(by worker: WorkerHandle) -> Bool { self.state.withLock { _ in worker.share.jobs.admittedCount > 0 } }
 
-    /// Returns the statuses of the threads that have begun a job most recently, at most one for each core. If all of these threads are computing, the cores are busy, and more threads would not help.
+    /// Returns the statuses of the threads that have begun a job most recently, at most one for each core. If all of
+    /// these threads are computing, the cores are busy, and more threads would not help.
     private static func latest(_ threads: [Activity]) -> [ThreadStatus] {
         threads.sorted { $0.jobNumber < $1.jobNumber }.suffix(coreCount).compactMap(\.status)
     }
@@ -121,7 +126,8 @@ final class WorkerThreads: TaskExecutor {
             guard worker.share.jobs.hasBacklog, threads.count == worker.share.jobs.admittedCount else { return nil }
             return Self.latest(threads)
         }
-        // Treat a draining or stopping worker as blocked even if it computes, so that it gets more threads. One of its waiting jobs may be the job that cancels the computations.
+        // Treat a draining or stopping worker as blocked even if it computes, so that it gets more threads. One of its
+        // waiting jobs may be the job that cancels the computations.
         let isComputing = latest.map { worker.tasks.phase == .running && $0.allSatisfy(\.isComputing) }
         let (admitted, hasBacklog) = self.state.withLock { _ -> (Job?, Bool) in
             let admitted = isComputing.flatMap { worker.share.jobs.adjust(isComputing: $0) }
@@ -138,7 +144,8 @@ final class WorkerThreads: TaskExecutor {
         let reaction = self.state.withLock { state -> Reaction in
             state.jobs.append(job)
             mustWake = state.mustWake()
-            // No new thread is needed if there is a sleeping thread for each waiting job. Each woken thread takes one job and wakes the next thread.
+            // No new thread is needed if there is a sleeping thread for each waiting job. Each woken thread takes one
+            // job and wakes the next thread.
             if state.jobs.count <= state.sleepingCount + (state.isWaking ? 1 : 0) { return .none }
             if state.threads.count < coreCount { return .run(state.addThread()) }
             if state.isWaitLimited { return .none }
@@ -199,7 +206,8 @@ final class WorkerThreads: TaskExecutor {
                     state.isCountingSeconds = true
                     return (job, true)
                 }
-                // Do not let the last idle thread exit, even if there are more threads than cores. The other threads may be blocked, and each new job would then have to wait until `addThreadIfBlocked` adds a thread.
+                // Do not let the last idle thread exit, even if there are more threads than cores. The other threads
+                // may be blocked, and each new job would then have to wait until `addThreadIfBlocked` adds a thread.
                 let isNeeded =
                     state.threads.count <= coreCount || state.sleepingCount == 0
                     || state.seconds < state.keepsThreadsUntil
@@ -220,7 +228,8 @@ final class WorkerThreads: TaskExecutor {
         _ = EngineThread.shared.call(after: Self.longestWait) { self.addThreadIfBlocked(begunCount) }
     }
 
-    /// Adds a thread if jobs are waiting and the existing threads seem stuck. That is the case if a thread is blocked, or if no job has begun since `State.begunCount` was `previousCount`.
+    /// Adds a thread if jobs are waiting and the existing threads seem stuck. That is the case if a thread is blocked,
+    /// or if no job has begun since `State.begunCount` was `previousCount`.
     private func addThreadIfBlocked(_ previousCount: Int) {
         let latest = self.state.withLock {
             $0.jobs.isEmpty || $0.sleepingCount > 0 || $0.threads.count >= Self.limitWithProgress

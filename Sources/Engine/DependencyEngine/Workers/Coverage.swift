@@ -1,8 +1,11 @@
 import HoldfastUtilities
 
-/// Tracks the workers and programs that work under one permit, such as a lease, so that the permit is not released while they still run. Thread-safe.
+/// Tracks the workers and programs that work under one permit, such as a lease, so that the permit is not released
+/// while they still run. Thread-safe.
 ///
-/// A worker is *covered* by the permit if it has received the output of the permit's holder, directly or through other covered workers. Workers that reach the holder only through a deferred handle or a finished job are not covered, because they do not restart with the holder.
+/// A worker is *covered* by the permit if it has received the output of the permit's holder, directly or through other
+/// covered workers. Workers that reach the holder only through a deferred handle or a finished job are not covered,
+/// because they do not restart with the holder.
 package final class Coverage: Sendable {
     private struct State {
         var workers: [ObjectIdentifier: WorkerHandle] = [:]
@@ -41,9 +44,11 @@ package final class Coverage: Sendable {
     /// Waits until each covered worker has ended or was abandoned, even if the task is cancelled.
     func untilWorkersHaveEnded() async { await self.wait(for: FirstResult()) { $0.workers.isEmpty } }
 
-    /// Stops the remaining programs, and then gives up the permit. This also works in a cancelled task. Call this when the covered workers have ended.
+    /// Stops the remaining programs, and then gives up the permit. This also works in a cancelled task. Call this when
+    /// the covered workers have ended.
     package func end(hasFailed: Bool) async {
-        // Programs may still run although the workers have ended, for example if a probe or a leftover task has started them.
+        // Programs may still run although the workers have ended, for example if a probe or a leftover task has started
+        // them.
         self.permit.stopPrograms()
         let (result, clock) = (FirstResult<Void>(), EngineClock.real)
         let timer = clock.call(at: clock.elapsed + Self.longestKill) { result.complete(.success(())) }
@@ -68,9 +73,12 @@ package final class Coverage: Sendable {
 }
 
 extension WorkerContext {
-    /// Runs `body` while this worker holds `permit`, such as a lease. The worker's dependents work under the same permit, so this method gives up the permit only after the last dependent has ended.
+    /// Runs `body` while this worker holds `permit`, such as a lease. The worker's dependents work under the same
+    /// permit, so this method gives up the permit only after the last dependent has ended.
     ///
-    /// If another holder requests the permit, or the permit is lost, the worker restarts. If `body` throws an error, the worker fails. In both cases, the engine stops the dependents first. Once the worker is ready, `body` must not return before the worker is asked to stop, unless the worker is a job.
+    /// If another holder requests the permit, or the permit is lost, the worker restarts. If `body` throws an error,
+    /// the worker fails. In both cases, the engine stops the dependents first. Once the worker is ready, `body` must
+    /// not return before the worker is asked to stop, unless the worker is a job.
     package func run(under permit: any Permit, _ body: () async throws -> Void) async throws {
         let coverage = Coverage(permit)
         self.stop.state.state.withLock { $0.ownCoverage = coverage }
@@ -82,7 +90,9 @@ extension WorkerContext {
                 if self.stop.isRequested { errorInStop = error } else { self.fail(with: error) }
                 await self.stop.wait()
             }
-            // Wait until all workers under the permit have ended. Usually they end before this worker. But if one of them has failed, the engine can stop this worker while the dependents of the failed worker still run. This wait needs no time limit, because each of those workers has its own.
+            // Wait until all workers under the permit have ended. Usually they end before this worker. But if one of
+            // them has failed, the engine can stop this worker while the dependents of the failed worker still run.
+            // This wait needs no time limit, because each of those workers has its own.
             if !coverage.workers.isEmpty { self.extendTimeLimit(by: .longestDelay) }
             await coverage.untilWorkersHaveEnded()
             return errorInStop
@@ -105,7 +115,8 @@ extension WorkerContext {
 }
 
 extension Engine {
-    /// Returns the permits, such as leases, under which a new worker of this manifold works. These are the permits that its providers hold or work under.
+    /// Returns the permits, such as leases, under which a new worker of this manifold works. These are the permits that
+    /// its providers hold or work under.
     func coverages(of id: ManifoldID) -> [Coverage] {
         var all: [Coverage] = []
         for input in self.machine.nodes[id].inputs where input.isInUse {

@@ -75,7 +75,8 @@ extension WorkerHandle {
             let start = await self.engine.livenessStart(of: self) ?? clock.elapsed
             let deadline = max(begin, start, self.tasks.state.withLock { $0.lastHeartbeat }) + limit
             guard clock.elapsed < deadline else { return "it sent no heartbeat for \(limit)" }
-            // Sleep no longer than `limit`, because the deadline can become earlier: the next heartbeat cancels any extra time that `postponeHeartbeat` has granted.
+            // Sleep no longer than `limit`, because the deadline can become earlier: the next heartbeat cancels any
+            // extra time that `postponeHeartbeat` has granted.
             try await clock.sleep(until: .init(offset: min(deadline, clock.elapsed + limit)))
         }
     }
@@ -85,7 +86,8 @@ extension WorkerHandle {
     {
         try await ProbeRules.waitUntilStuck(every: interval, failures: failures, clock: self.engine.clock) { limit in
             let isChecked = await self.engine.livenessStart(of: self) != nil
-            // Run the probe in its own task and do not await that task, because the probe may be stuck like its worker. The result stays a time-out unless the probe returns within `limit`.
+            // Run the probe in its own task and do not await that task, because the probe may be stuck like its worker.
+            // The result stays a time-out unless the probe returns within `limit`.
             let error = Locked<(any Error)?>(ProbeTimeout(limit: limit))
             let call = Task(executorPreference: ProbeExecutor(self)) {
                 do {

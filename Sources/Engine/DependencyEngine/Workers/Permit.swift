@@ -6,7 +6,8 @@ package protocol Permit: Sendable {
     var token: UInt64 { get }
     /// The environment variables that describe the permit to a program that runs under it.
     var environment: [String: String] { get }
-    /// The times by which programs under this permit must end. A request by another holder does not move these times, so that the workers have time to stop in dependency order.
+    /// The times by which programs under this permit must end. A request by another holder does not move these times,
+    /// so that the workers have time to stop in dependency order.
     var deadlines: ProgramDeadlines { get }
     /// Explains why the work must end: why a deadline has passed, or why another holder has requested the permit.
     var endReason: String { get }
@@ -17,7 +18,8 @@ package protocol Permit: Sendable {
     func changes() -> AsyncStream<Void>
     /// Waits until another holder requests the permit, or until it is lost. Throws `CancellationError`.
     func untilRequested() async throws
-    /// Waits until the permit is lost. Returns how much longer the workers under the permit may run before the engine cancels them. Throws `CancellationError` if the task is cancelled.
+    /// Waits until the permit is lost. Returns how much longer the workers under the permit may run before the engine
+    /// cancels them. Throws `CancellationError` if the task is cancelled.
     func untilLost() async throws -> Duration
     /// Moves the deadlines, so that all programs end within a second and no others start.
     func stopPrograms()
@@ -58,7 +60,8 @@ package struct Permits: Sendable {
         return environment
     }
 
-    /// Records that a program is starting under these permits, so that none of them is given up while the program runs. Call this before you first read `deadlines` for the program.
+    /// Records that a program is starting under these permits, so that none of them is given up while the program runs.
+    /// Call this before you first read `deadlines` for the program.
     package func programBegins() { for coverage in self.coverages { coverage.countPrograms(1) } }
 
     /// Call this once for each `programBegins`, when no process of the program is left.

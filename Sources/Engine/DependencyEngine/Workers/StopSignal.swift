@@ -7,7 +7,8 @@ public struct StopSignal: Sendable {
     /// Whether the worker was asked to end.
     public var isRequested: Bool { self.state.phase == .stopping }
 
-    /// Whether the worker must not begin new work, because it was asked to drain (to finish its current work) or to end.
+    /// Whether the worker must not begin new work, because it was asked to drain (to finish its current work) or to
+    /// end.
     package var isDraining: Bool { self.state.phase >= .draining }
 
     /// Whether the worker must end because it has failed, or because an error shuts down the engine.
@@ -66,7 +67,8 @@ struct WorkerTasks: Sendable {
         var probeTask: Task<Void, Never>?
         /// The time of the latest heartbeat on the engine's clock. `postponeHeartbeat` can set a later time.
         var lastHeartbeat = Duration.zero
-        /// The longest time between two heartbeats, if the worker has set it with `WorkerContext.expectHeartbeats(within:)`.
+        /// The longest time between two heartbeats, if the worker has set it with
+        /// `WorkerContext.expectHeartbeats(within:)`.
         var heartbeatLimit: Duration?
         /// The error with which the start function or the worker has ended.
         var error: (any Error)?

@@ -6,7 +6,8 @@ public import Logging
 /// The engine calls `run` exactly once for each worker that a start function returns, even if the worker is no longer
 /// needed. So `run` can release everything that the start function has acquired.
 ///
-/// If `run` returns before the worker was asked to end, the manifold has failed. For work that ends by itself, use `Manifold.job`. The request to end also begins a graceful shutdown of swift-service-lifecycle.
+/// If `run` returns before the worker was asked to end, the manifold has failed. For work that ends by itself, use
+/// `Manifold.job`. The request to end also begins a graceful shutdown of swift-service-lifecycle.
 ///
 /// If `run` throws an error, the manifold has failed, and the engine restarts it as its `RestartPolicy` says. To ask
 /// for another reaction, throw a `Verdict`. An error after the request to end is logged, and makes a shutdown
@@ -52,7 +53,8 @@ package protocol StandbyWorker: Worker {
     var beginsAsStandby: Bool { get }
 }
 
-/// A worker whose work is an external program. A separate guard process stops the program before its lease expires, so the engine does not have to cancel this worker when the lease is lost.
+/// A worker whose work is an external program. A separate guard process stops the program before its lease expires, so
+/// the engine does not have to cancel this worker when the lease is lost.
 package protocol GuardedWorker: Worker {}
 
 /// What a running worker receives from the engine. It can be used from any task.
@@ -119,7 +121,8 @@ public struct WorkerContext: Sendable {
     ///
     /// Use this for work that ends when it is cancelled, such as a loop that sleeps. After the request to stop, errors
     /// other than a `Verdict` are only logged, because libraries often report a cancellation as an error of their own.
-    /// So if the worker must save data when it stops, do that after this call. In `body`, a failure to save would only be logged.
+    /// So if the worker must save data when it stops, do that after this call. In `body`, a failure to save would only
+    /// be logged.
     ///
     /// - Returns: The result of `body`, even if it arrives after the request to stop. Nil if the cancellation has ended
     ///   `body`.
@@ -169,11 +172,14 @@ public struct WorkerContext: Sendable {
 
     /// Tells the engine what the worker waits for before it becomes ready, for example "the lease of this shard".
     ///
-    /// Reports and `Engine.why(_:)` show this text. Call this method only before the worker is ready. To wait again later, the worker must restart by throwing `Verdict.bounce`.
+    /// Reports and `Engine.why(_:)` show this text. Call this method only before the worker is ready. To wait again
+    /// later, the worker must restart by throwing `Verdict.bounce`.
     ///
     /// - Parameters:
     ///   - what: Completes a sentence that begins with "waits for".
-    ///   - onPurpose: Whether this wait is normal and may last for any time. The worker and the workers that wait for it then count as healthy *standbys*. While the worker waits on purpose, it has no deadline for becoming ready. Calling this method with `false` restarts that deadline.
+    ///   - onPurpose: Whether this wait is normal and may last for any time. The worker and the workers that wait for
+    ///     it then count as healthy *standbys*. While the worker waits on purpose, it has no deadline for becoming
+    ///     ready. Calling this method with `false` restarts that deadline.
     public func waits(for what: String, onPurpose: Bool = false) {
         self.send(.waits(for: what, onPurpose: onPurpose))
     }
@@ -217,7 +223,8 @@ extension WorkerContext {
         self.send(.requestsBounce(reason))
     }
 
-    /// Reports that a `StandbyWorker` has finished waiting. The engine then begins to check whether the worker is ready, as the manifold's `Readiness` specifies.
+    /// Reports that a `StandbyWorker` has finished waiting. The engine then begins to check whether the worker is
+    /// ready, as the manifold's `Readiness` specifies.
     package func endStandby() { self.send(.started(output: nil)) }
 
     /// Gives the worker at least this much time from now to become ready, to stop, or to send its next heartbeat.
@@ -227,7 +234,8 @@ extension WorkerContext {
     /// probed.
     package func expectHeartbeats(within limit: Duration) { self.send(.heartbeatLimit(limit)) }
 
-    /// Registers a function that sends a Unix signal to the worker's external program, and returns whether a program has received it. `Engine.signalSenders(of:)` returns this function.
+    /// Registers a function that sends a Unix signal to the worker's external program, and returns whether a program
+    /// has received it. `Engine.signalSenders(of:)` returns this function.
     package func acceptSignals(_ send: (@Sendable (Int32) -> Bool)?) {
         self.stop.state.state.withLock { $0.sendSignal = send }
     }

@@ -28,7 +28,8 @@ final class WorkerHandle: TaskExecutor {
         for coverage in coverages { coverage.add(self) }
     }
 
-    /// Records that this worker has finished its work, so that the leases that it works under can be released without waiting for it.
+    /// Records that this worker has finished its work, so that the leases that it works under can be released without
+    /// waiting for it.
     func leaveCoverages() { for coverage in self.coverages { coverage.remove(self) } }
 
     func enqueue(_ job: consuming ExecutorJob) {
@@ -39,7 +40,8 @@ final class WorkerHandle: TaskExecutor {
 
     /// Creates the task that calls the start function and then runs the worker. See `Engine.startLauncher`.
     func createTask() async {
-        // Bind the task-local values here, so that the new task inherits them. Binding them inside the task would enlarge the task's stack for as long as the worker runs.
+        // Bind the task-local values here, so that the new task inherits them. Binding them inside the task would
+        // enlarge the task's stack for as long as the worker runs.
         await withOwnGracefulShutdown { shutDown in
             self.callAtStop(shutDown)
             withLogger(self.log.makeLogger()) { _ in
@@ -55,12 +57,14 @@ final class WorkerHandle: TaskExecutor {
     private func createTask(for started: Manifold.StartedWorker?) {
         let task = Task(executorPreference: self) { await self.run(started) }
         let isCancelled = self.tasks.state.withLock { state -> Bool in
-            // The task of a cancelled start function may already have created and stored a second task for the worker. Do not overwrite that second task with the first.
+            // The task of a cancelled start function may already have created and stored a second task for the worker.
+            // Do not overwrite that second task with the first.
             guard state.stage != .ended, state.hasSecondTask == (started != nil) else { return false }
             state.task = task
             return state.isCancelled
         }
-        // If the engine asked for a cancellation before the task was stored, it had no task to cancel. Cancel the task now.
+        // If the engine asked for a cancellation before the task was stored, it had no task to cancel. Cancel the task
+        // now.
         if isCancelled { task.cancel() }
     }
 
@@ -203,7 +207,8 @@ final class WorkerHandle: TaskExecutor {
 
     @inline(never)
     private func end(_ error: (any Error)?) {
-        // Begin the graceful shutdown even though the worker has ended, because tasks that it left behind may still wait for that shutdown.
+        // Begin the graceful shutdown even though the worker has ended, because tasks that it left behind may still
+        // wait for that shutdown.
         self.beginGracefulShutdown()
         // The worker's deinitializer must not run while the lock is held.
         let started = self.started

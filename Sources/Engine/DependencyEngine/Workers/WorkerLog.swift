@@ -18,7 +18,8 @@ final class EngineLog: Sendable {
         self.logger = logger
         // `SwiftLogNoOpLogHandler` writes nothing, so do not record lines for it either.
         let isUsed = !(logger.handler is SwiftLogNoOpLogHandler) && self.recorderLevel < logger.logLevel
-        // Record no lines in an agent that runs external programs. After a failure, the recorded output of a probe would look like output of the program itself.
+        // Record no lines in an agent that runs external programs. After a failure, the recorded output of a probe
+        // would look like output of the program itself.
         self.recorderCapacity = isUsed && !configuration.speaksOfPrograms ? 16 : 0
         self.clock = clock
     }
@@ -143,7 +144,8 @@ struct WorkerLogHandler: LogHandler {
     func log(event: LogEvent) {
         let handler = self.changes?.handler ?? self.log.engine.logger.handler
         guard event.level >= self.changes?.level ?? handler.logLevel else {
-            // This line is below the log level. Record it, so that it can be written if the worker fails. But if the worker has set the log level itself, drop the line.
+            // This line is below the log level. Record it, so that it can be written if the worker fails. But if the
+            // worker has set the log level itself, drop the line.
             if self.changes?.level == nil { self.record(event) }
             return
         }

@@ -6,11 +6,15 @@ import HoldfastCommandLineSupport
 import HoldfastProcesses
 import HoldfastUtilities
 
-/// The guard of `lease run`: a helper process that starts the user's command, and ends all processes of that command before the lease expires.
+/// The guard of `lease run`: a helper process that starts the user's command, and ends all processes of that command
+/// before the lease expires.
 ///
-/// `lease run` extends the lease, and sends new deadlines after each extension. If `lease run` is stopped or loses the lease, the deadlines pass. If `lease run` is killed, its socket closes. In both cases, the guard ends the command.
+/// `lease run` extends the lease, and sends new deadlines after each extension. If `lease run` is stopped or loses the
+/// lease, the deadlines pass. If `lease run` is killed, its socket closes. In both cases, the guard ends the command.
 ///
-/// In a terminal, the command stays in the process group of `lease run`, so that shells treat it like any other command. The guard has its own session and blocks all signals. It runs on the main thread, and never waits for the network or for its output while the command runs.
+/// In a terminal, the command stays in the process group of `lease run`, so that shells treat it like any other
+/// command. The guard has its own session and blocks all signals. It runs on the main thread, and never waits for the
+/// network or for its output while the command runs.
 struct CommandGuard {
     /// The name of the process. It does not contain "holdfast", so that `pkill holdfast` leaves the guard running.
     static let name = ProcessTree.leaseGuard
@@ -44,7 +48,8 @@ struct CommandGuard {
 
     /// Returns when the last process of the command has ended.
     private mutating func run(_ socket: inout MessageSocket) {
-        // If `WATCHDOG_PID` restricts systemd's watchdog to `lease run`, remove the variable, so that the command can use the watchdog.
+        // If `WATCHDOG_PID` restricts systemd's watchdog to `lease run`, remove the variable, so that the command can
+        // use the watchdog.
         if getenv("WATCHDOG_PID").map({ atoi($0) }) == getppid() { unsetenv("WATCHDOG_PID") }
         GuardedProgram.run(self.job.launch, supervisor: &socket) { program in
             if let processes = program.searchResult { self.check(processes, of: program) }
@@ -52,7 +57,8 @@ struct CommandGuard {
         self.extensions?.cancel()
     }
 
-    /// Tells the user about the command's background jobs. Keeps extending the leases while the command has processes that the guard cannot kill.
+    /// Tells the user about the command's background jobs. Keeps extending the leases while the command has processes
+    /// that the guard cannot kill.
     private mutating func check(_ processes: [Descendant], of program: GuardedProgram) {
         if case .exited = program.outcome.termination, !program.rules.isStopping,
             let rest = processes.first(where: { !$0.isZombie }),
@@ -73,7 +79,8 @@ struct CommandGuard {
         guard self.extensions == nil else { return }
         self.extensions = Task.detached { [job] in
             while true {
-                // Ignore errors and try again later. For example, the call fails while the configuration file cannot be read.
+                // Ignore errors and try again later. For example, the call fails while the configuration file cannot be
+                // read.
                 try? await Self.extend(job)
                 try await Task.sleep(for: job.duration / 8, clock: .continuous)
             }

@@ -5,7 +5,8 @@ import HoldfastCommandLineSupport
 import HoldfastProcesses
 import HoldfastUtilities
 
-/// The health check (probe) for the command of `lease run`. It runs a shell script under a separate guard process, which kills whatever the script leaves behind.
+/// The health check (probe) for the command of `lease run`. It runs a shell script under a separate guard process,
+/// which kills whatever the script leaves behind.
 struct CommandProbe: Sendable {
     static let guardName = "probe-guard"
 
@@ -14,7 +15,8 @@ struct CommandProbe: Sendable {
     let interval: Duration
     let startTime: Duration
 
-    /// Repeats the health check until the command must be stopped, and returns the reason. Throws only `CancellationError`.
+    /// Repeats the health check until the command must be stopped, and returns the reason. Throws only
+    /// `CancellationError`.
     func watch(onReady: () -> Void) async throws -> String {
         let start = ContinuousClock.now
         do {
@@ -33,7 +35,8 @@ struct CommandProbe: Sendable {
     /// Runs the script once. Returns why it has failed, or nil if it has succeeded.
     private func failure(within limit: Duration) async -> String? {
         guard let (own, other) = socketPair() else { return "\(CommandError("cannot create a socket", errno: errno))" }
-        // Closing the socket makes the probe's guard process kill whatever the script has left running. `GuardConnection` reaps that guard.
+        // Closing the socket makes the probe's guard process kill whatever the script has left running.
+        // `GuardConnection` reaps that guard.
         defer { close(own) }
         _ = startOwnProgram(as: Self.guardName, passing: other)
         close(other)

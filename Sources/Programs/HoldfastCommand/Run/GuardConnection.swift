@@ -8,13 +8,16 @@ import HoldfastUtilities
 /// Starts the process of a `CommandGuard`, and sends messages to it. Thread-safe.
 struct GuardConnection: Sendable {
     private let socket: MessageSocket
-    /// The children that this process had before it started the guard. They do not belong to the command. For example, a shell with background jobs may have replaced itself with `holdfast`.
+    /// The children that this process had before it started the guard. They do not belong to the command. For example,
+    /// a shell with background jobs may have replaced itself with `holdfast`.
     private let otherChildren: Set<pid_t>
     private let writes = DispatchQueue(label: "messages to the guard")
-    /// Work on this serial queue runs only after the guard process has ended, because the queue's first block waits for that.
+    /// Work on this serial queue runs only after the guard process has ended, because the queue's first block waits for
+    /// that.
     private let afterGuard = DispatchQueue(label: "waiting for the guard")
 
-    /// Starts the guard. Call this before opening any file or connection, so that the command inherits only the file descriptors that the user has passed to `lease run`.
+    /// Starts the guard. Call this before opening any file or connection, so that the command inherits only the file
+    /// descriptors that the user has passed to `lease run`.
     init() throws {
         guard ProcessTree.isAvailable else {
             throw CommandError(
@@ -65,7 +68,8 @@ struct GuardConnection: Sendable {
         await withCheckedContinuation { continuation in self.afterGuard.async { continuation.resume() } }
     }
 
-    /// Reaps all children until `process` has ended, and sends SIGCONT to `process` whenever it is suspended. As process 1 of a container, `lease run` also has to reap the orphans of other processes.
+    /// Reaps all children until `process` has ended, and sends SIGCONT to `process` whenever it is suspended. As
+    /// process 1 of a container, `lease run` also has to reap the orphans of other processes.
     private static func reap(until process: pid_t) {
         while true {
             var status: Int32 = 0

@@ -102,7 +102,8 @@ extension LeaseRun {
         return status.commandStatus != 0 || self.isService
     }
 
-    /// Stops the command if it fails its health check (probe), and returns the reason. Returns nil if there is no probe, or if the user has stopped the command first.
+    /// Stops the command if it fails its health check (probe), and returns the reason. Returns nil if there is no
+    /// probe, or if the user has stopped the command first.
     private func stopIfUnhealthy(
         _ environment: [String: String],
         _ commandGuard: GuardConnection,
@@ -119,7 +120,8 @@ extension LeaseRun {
         return problem
     }
 
-    /// Warns if the command still runs a second after a lease was lost. This happens if one of its processes cannot be killed.
+    /// Warns if the command still runs a second after a lease was lost. This happens if one of its processes cannot be
+    /// killed.
     private func reportSurvivors(of held: [HeldLease], _ status: RunStatus) async throws {
         var lost: HeldLease?
         while lost?.isSafe != false {
@@ -130,7 +132,8 @@ extension LeaseRun {
         self.report(RunStatus(state: .lost, leases: status.leases, reason: reason))
     }
 
-    /// After each change of a lease, sends the guard process the new times by which it must stop the command. Returns the command's outcome when the command has ended.
+    /// After each change of a lease, sends the guard process the new times by which it must stop the command. Returns
+    /// the command's outcome when the command has ended.
     private static func sendDeadlines(of held: [HeldLease], to commandGuard: GuardConnection, _ unit: UnitReporter?)
         async -> ProgramOutcome?
     {

@@ -14,7 +14,8 @@ extension LeaseRun {
         /// `lease run` waits for the cluster to grant or revoke a lease. A signal ends `lease run` itself.
         case waiting
         case interrupted(by: Int32)
-        /// The command runs, and signals are passed on to it. `isStopping` is true once a signal has asked `lease run` to end.
+        /// The command runs, and signals are passed on to it. `isStopping` is true once a signal has asked `lease run`
+        /// to end.
         case running(isStopping: Bool)
     }
 
@@ -25,10 +26,12 @@ extension LeaseRun {
         // End this process with the signal that has ended the command. Otherwise, a shell would continue its loop after
         // Ctrl-C, and systemd would not report a clean stop.
         if case .signalled(let number) = termination, [SIGINT, SIGTERM, SIGHUP].contains(number) {
-            // Process 1 cannot kill itself with a signal. It exits with 0 instead, because systemd would count the status 143 (128 + SIGTERM) as a failure.
+            // Process 1 cannot kill itself with a signal. It exits with 0 instead, because systemd would count the
+            // status 143 (128 + SIGTERM) as a failure.
             if getpid() == 1, UnitReporter.isMainProcess == true { return ExitStatus.success }
             signal(number, SIG_DFL)
-            // Send the signal to the current thread. Another thread could handle it too late, after the process has begun to exit.
+            // Send the signal to the current thread. Another thread could handle it too late, after the process has
+            // begun to exit.
             var none = sigset_t()
             sigemptyset(&none)
             pthread_sigmask(SIG_SETMASK, &none, nil)
@@ -82,7 +85,8 @@ extension LeaseRun {
                         return stage
                     }
                     if case .interrupted = current { run.cancel() }
-                    // There is nothing to reload while `lease run` waits for the lease. Confirm the reload anyway, because systemd waits for that in a unit with `Type=notify-reload`.
+                    // There is nothing to reload while `lease run` waits for the lease. Confirm the reload anyway,
+                    // because systemd waits for that in a unit with `Type=notify-reload`.
                     if case .waiting = current { await ServiceNotifier().reloading {} }
                 }
             }
@@ -111,7 +115,8 @@ extension LeaseRun {
         return number == SIGHUP && UnitReporter.isMainProcess != true
     }
 
-    /// Installs handlers for the signals that are meant for the command, and returns a stream of the received signals. See `GuardRequest.received`.
+    /// Installs handlers for the signals that are meant for the command, and returns a stream of the received signals.
+    /// See `GuardRequest.received`.
     private func signals() throws -> AsyncStream<(number: Int32, isForGroup: Bool)> {
         var ends: [Int32] = [0, 0]
         guard pipe(&ends) == 0 else { throw CommandError("cannot create a pipe", errno: errno) }

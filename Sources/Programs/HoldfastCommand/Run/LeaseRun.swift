@@ -166,7 +166,8 @@ struct LeaseRun: ClusterCommand {
 
     var stopSignalNumber: Int32 { signalNumber(named: self.stopSignal) ?? SIGTERM }
 
-    /// Whether the command has a health check (probe) or a floating IP address. Such a command is a service, which should never end by itself.
+    /// Whether the command has a health check (probe) or a floating IP address. Such a command is a service, which
+    /// should never end by itself.
     var isService: Bool { self.probe != nil || self.address != nil }
 
     func validate() throws {

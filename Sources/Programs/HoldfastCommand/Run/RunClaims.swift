@@ -32,7 +32,8 @@ struct RunClaims: Sendable {
         return record
     }
 
-    /// Waits until this process holds all of `leases`. If `areSlots` is true, they are the slots of one lease, and holding one of them is enough.
+    /// Waits until this process holds all of `leases`. If `areSlots` is true, they are the slots of one lease, and
+    /// holding one of them is enough.
     func hold(_ leases: [Lease], areSlots: Bool, after penalty: FailurePenalty?) async throws -> [HeldLease] {
         defer { self.isWaiting.withLock { $0 = false } }
         let check = HostCheck(problem: self.hostProblem) { self.report($0, for: leases[0]) }
@@ -50,13 +51,15 @@ struct RunClaims: Sendable {
                     ? [self.holdAny(leases, as: contender, until: deadline)]
                     : self.holdAll(leases, as: contender, until: deadline)
             }
-            // If the log has reported a wait, also report the success. Otherwise, its last line would say that `lease run` is still waiting.
+            // If the log has reported a wait, also report the success. Otherwise, its last line would say that
+            // `lease run` is still waiting.
             if self.lastReason.withLock({ $0 }) != nil {
                 Notices.print("holding the lease \(held[0].lease) with token \(held[0].token)")
             }
             return held
         } catch is CancellationError {
-            // If a claim could not be withdrawn, print the warning here. Other errors include this warning in their message, but a `CancellationError` has no message.
+            // If a claim could not be withdrawn, print the warning here. Other errors include this warning in their
+            // message, but a `CancellationError` has no message.
             if let warning = self.client.lastFailedWithdrawal { Notices.print(warning) }
             throw CancellationError()
         }
@@ -80,7 +83,8 @@ struct RunClaims: Sendable {
             if held.allSatisfy({ $0.isSafe && !$0.isRevoked && .now < $0.safeUntil - $0.grace }) {
                 return leases.compactMap { lease in held.first { $0.lease == lease } }
             }
-            // One lease was lost or revoked while this process waited for another lease. Release all of them, and start again.
+            // One lease was lost or revoked while this process waited for another lease. Release all of them, and start
+            // again.
             await held.release()
         }
     }
@@ -99,7 +103,8 @@ struct RunClaims: Sendable {
         )
     }
 
-    /// Tells the user why `lease run` has stopped competing for the lease. If `problem` is nil, reports that it competes again.
+    /// Tells the user why `lease run` has stopped competing for the lease. If `problem` is nil, reports that it
+    /// competes again.
     private func report(_ problem: String?, for lease: Lease) {
         let text =
             problem.map { "not competing for the lease \(lease): \($0)" } ?? "competing for the lease \(lease) again"
@@ -108,7 +113,8 @@ struct RunClaims: Sendable {
         if !self.isQuiet { Notices.print(text) }
     }
 
-    /// Writes the state `waiting` to the status file. Does nothing once the wait is over, so that a late call cannot overwrite the state `held`.
+    /// Writes the state `waiting` to the status file. Does nothing once the wait is over, so that a late call cannot
+    /// overwrite the state `held`.
     private func writeStatus(problem: String?) {
         self.isWaiting.withLock { isWaiting in
             if isWaiting { RunStatus(state: .waiting, reason: problem).writeInBackground(to: self.statusFile) }
@@ -129,7 +135,8 @@ struct RunClaims: Sendable {
         }
     }
 
-    /// Returns " since TIME" with the time at which the current holder got the lease, or an empty string if that time is unknown.
+    /// Returns " since TIME" with the time at which the current holder got the lease, or an empty string if that time
+    /// is unknown.
     private func since(_ reason: WaitReason, _ lease: Lease) async -> String {
         guard case .held(_, let token) = reason, let tenure = try? await self.client.history(lease).last,
             tenure.token == token, let start = tenure.start
@@ -148,9 +155,12 @@ extension [HeldLease] {
         }
     }
 
-    /// Releases all leases, and waits until the cluster has confirmed this, `limit` has passed or the task is cancelled.
+    /// Releases all leases, and waits until the cluster has confirmed this, `limit` has passed or the task is
+    /// cancelled.
     ///
-    /// During an outage, `lease run` stops its command and treats the lease as lost. But the cluster expires no leases meanwhile, so afterwards it still lists this process as the holder. Without a release, the service could not start again until the lease expires.
+    /// During an outage, `lease run` stops its command and treats the lease as lost. But the cluster expires no leases
+    /// meanwhile, so afterwards it still lists this process as the holder. Without a release, the service could not
+    /// start again until the lease expires.
     func releaseAfterLoss(within limit: Duration) async {
         await withDiscardingTaskGroup { group in
             for held in self {

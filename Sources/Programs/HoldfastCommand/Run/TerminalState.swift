@@ -9,7 +9,8 @@ struct TerminalState {
         guard tcgetpgrp(STDOUT_FILENO) == getpgrp(), tcgetattr(STDOUT_FILENO, &self.modes) == 0 else { return nil }
     }
 
-    /// Makes this process's group the foreground job of the terminal again. Does nothing if another running job is in the foreground.
+    /// Makes this process's group the foreground job of the terminal again. Does nothing if another running job is in
+    /// the foreground.
     func restore(includingModes: Bool) {
         let foreground = tcgetpgrp(STDOUT_FILENO)
         guard foreground == getpgrp() || foreground > 0 && kill(-foreground, 0) < 0 && errno == ESRCH else { return }

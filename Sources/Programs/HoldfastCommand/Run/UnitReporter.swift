@@ -7,7 +7,8 @@ import HoldfastUtilities
 
 /// Sends the messages that systemd expects from the main process of a unit, on behalf of the command. Thread-safe.
 ///
-/// While another holder has the lease, the unit is reported as ready. Whenever the command cannot notify systemd's watchdog, for example before it has started, this type does so instead.
+/// While another holder has the lease, the unit is reported as ready. Whenever the command cannot notify systemd's
+/// watchdog, for example before it has started, this type does so instead.
 struct UnitReporter: Sendable {
     private enum Phase: Equatable {
         case waiting

@@ -1,4 +1,5 @@
-/// An encoder that only collects the members of a structure or a dictionary by their coding keys. It keeps each member as a Swift value, and does not encode it.
+/// An encoder that only collects the members of a structure or a dictionary by their coding keys. It keeps each member
+/// as a Swift value, and does not encode it.
 final class DefaultValues: Encoder {
     private var values: [String: Any]?
     private var isPlain = true

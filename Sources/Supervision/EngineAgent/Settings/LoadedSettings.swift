@@ -17,7 +17,8 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
     private var byKey: [SettingKey: DecodedSetting]
     private let sources: SettingsSources
 
-    /// Reads and checks the settings file at `path`, if there is one, and the environment variables and systemd credentials for the agent with this name.
+    /// Reads and checks the settings file at `path`, if there is one, and the environment variables and systemd
+    /// credentials for the agent with this name.
     package init(agent: String, path: String?, environment: [String: String] = AgentProcess.initialEnvironment)
         throws(ConfigurationError)
     {
@@ -35,7 +36,8 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
         decoder.results.settings[[]]?.parts.insert("plugins")
         self.value = try decoder.decode(Settings.self)
         self.byKey = decoder.results.settings.merging(kept) { $1 }
-        // Treat the key `plugins` as the settings of plugins, unless the agent's own settings type has a key with this name.
+        // Treat the key `plugins` as the settings of plugins, unless the agent's own settings type has a key with this
+        // name.
         if self.byKey[["plugins"]] == nil {
             guard let plugins = (sources.file["plugins"] ?? [:]).object, plugins.allSatisfy({ $0.value.object != nil })
             else {
@@ -115,7 +117,9 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
         }
     }
 
-    /// Returns the keys whose values differ from those in `old`. If only a member of a list, dictionary or section has changed, returns the key of that member. The container's own key is returned only if members were added or removed.
+    /// Returns the keys whose values differ from those in `old`. If only a member of a list, dictionary or section has
+    /// changed, returns the key of that member. The container's own key is returned only if members were added or
+    /// removed.
     func keysChanged(since old: Self) -> [SettingKey] {
         self.byKey.filter { key, new in
             guard let old = old.byKey[key], new.parts.isEmpty || new.parts != old.parts else { return false }
@@ -126,15 +130,18 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
         }.keys.sorted { $0.dotted < $1.dotted }
     }
 
-    /// Whether a reload that changed the setting `key` has affected any worker. A manifold records only the values of the settings that it uses, and not their keys, so this method searches `changes` for the value.
+    /// Whether a reload that changed the setting `key` has affected any worker. A manifold records only the values of
+    /// the settings that it uses, and not their keys, so this method searches `changes` for the value.
     func isReflected(_ key: SettingKey, in changes: GraphChanges, since old: Self) -> Bool {
         guard let setting = self.byKey[key] else { return false }
         let isDeclared = (0...key.count).contains { length in
             let value = self.byKey[Array(key.prefix(length))]?.value as Any
-            // In a list, also accept a value that is not new, because an element can move to another index and keep its worker.
+            // In a list, also accept a value that is not new, because an element can move to another index and keep its
+            // worker.
             return changes.settings.contains { ($0.isNew || self.isInList(key)) && areEqual($0.value, value) }
         }
-        // A setting can also add or remove workers without being an input of any of them, for example if it is a Boolean.
+        // A setting can also add or remove workers without being an input of any of them, for example if it is a
+        // Boolean.
         let isSwitch =
             setting.value is Bool || setting.value == nil || old.byKey[key]?.value == nil
             || setting.parts != old.byKey[key]?.parts
@@ -158,7 +165,8 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
 
     /// The names of the environment variables through which a child process could find a secret.
     var secretVariables: [String] {
-        // The agent does not know which settings of a rejected plugin are secret, so it treats all environment variables for plugins as secret.
+        // The agent does not know which settings of a rejected plugin are secret, so it treats all environment
+        // variables for plugins as secret.
         self.sources.variables.keys.filter { $0.hasPrefix("PLUGINS_") }.map { self.sources.prefix + $0 }
             + self.byKey.filter { $1.value is Secret }.keys.flatMap { key in
                 (1...key.count).flatMap { self.sources.variables(revealing: Array(key.prefix($0))) }

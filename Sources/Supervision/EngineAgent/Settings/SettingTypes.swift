@@ -22,7 +22,8 @@ import FoundationEssentials
     package var description: String { "\(self.wrappedValue)" }
 }
 
-/// A setting that is a path. A relative path starts at the directory of the settings file. If the setting comes from a systemd credential, the value is the path of the credential's file.
+/// A setting that is a path. A relative path starts at the directory of the settings file. If the setting comes from a
+/// systemd credential, the value is the path of the credential's file.
 package struct PathSetting: Codable, Equatable, Sendable, CustomStringConvertible {
     /// The absolute path. Symbolic links are not resolved, because a deployment may change them while the agent runs.
     package let path: String

@@ -21,14 +21,16 @@ struct DecodedSetting: @unchecked Sendable {
     var givenParts: [String] = []
 }
 
-/// Decodes one setting from its environment variable, its systemd credential, the settings file or its default, and records the result.
+/// Decodes one setting from its environment variable, its systemd credential, the settings file or its default, and
+/// records the result.
 struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
     final class Results {
         var settings: [SettingKey: DecodedSetting] = [:]
     }
 
     let sources: SettingsSources
-    /// Settings that an earlier decoder has decoded. For these keys, this decoder uses the earlier values and ignores `sources`.
+    /// Settings that an earlier decoder has decoded. For these keys, this decoder uses the earlier values and ignores
+    /// `sources`.
     var kept: [SettingKey: DecodedSetting] = [:]
     let results = Results()
     private(set) var key: SettingKey = []
@@ -86,12 +88,14 @@ struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
                 "is missing: add it, or set the variable \(self.sources.prefix)\(name) or the credential \(name.lowercased().replacing("_", with: "-"))"
             )
         }
-        // Decode a default list or section member by member, because environment variables can override single members even if the file does not mention them.
+        // Decode a default list or section member by member, because environment variables can override single members
+        // even if the file does not mention them.
         if value is [Any] { return try Value(from: self) }
         return value is URL || value is Decimal || DefaultValues.of(value) == nil ? value : try Value(from: self)
     }
 
-    /// Decodes a value of a basic type. Returns nil for all other types, which the caller decodes with their own `init(from:)`.
+    /// Decodes a value of a basic type. Returns nil for all other types, which the caller decodes with their own
+    /// `init(from:)`.
     private func simpleValue<Value: Decodable>(_ type: Value.Type) throws -> Any? {
         func require(_ value: (some Any)?, _ expected: String) throws -> Any {
             guard let value else { throw SettingProblem("must be \(expected)") }
@@ -227,7 +231,8 @@ extension SettingsDecoder {
 
         func decodeIfPresent<Value: Decodable>(_ type: Value.Type, forKey key: Key) throws -> Value? {
             let part = try self.part(key)
-            // Create an optional section even if the file omits it, as long as an environment variable sets one of its keys.
+            // Create an optional section even if the file omits it, as long as an environment variable sets one of its
+            // keys.
             let isCreated =
                 type is any AgentSettings.Type && part.kept[part.key] == nil && part.given == nil
                 && part.sources.hasOverride(inside: part.key, siblings: self.defaults.keys)

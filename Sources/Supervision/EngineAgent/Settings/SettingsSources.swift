@@ -34,7 +34,8 @@ enum SettingOrigin: Hashable, CustomStringConvertible {
     }
 }
 
-/// The settings that an operator has provided. Environment variables override systemd credentials, and both override the settings file.
+/// The settings that an operator has provided. Environment variables override systemd credentials, and both override
+/// the settings file.
 struct SettingsSources: Sendable {
     private static let credentialsVariable = "CREDENTIALS_DIRECTORY"
     private static let largestFile = 1 << 20
@@ -65,7 +66,8 @@ struct SettingsSources: Sendable {
     init(agent: String, path: String?, environment: [String: String]) throws {
         try self.init(file: path.map(Self.read) ?? Array("{}".utf8))
         self.path = path
-        // An agent called `holdfast` gets a longer prefix, because the command `holdfast` already uses variables such as HOLDFAST_TOKEN.
+        // An agent called `holdfast` gets a longer prefix, because the command `holdfast` already uses variables such
+        // as HOLDFAST_TOKEN.
         self.prefix = [agent].variableName == "HOLDFAST" ? "HOLDFAST_AGENT_" : [agent].variableName + "_"
         for (name, value) in environment where name.hasPrefix(self.prefix) {
             self.variables[String(name.dropFirst(self.prefix.count))] = value
@@ -101,7 +103,8 @@ struct SettingsSources: Sendable {
             + (self.credentials[name] == nil ? [] : [Self.credentialsVariable])
     }
 
-    /// Whether an environment variable or a credential sets a key inside `key`. For example, CACHE_SIZE sets `cache.size`, unless `siblings` contains a key called `cacheSize`.
+    /// Whether an environment variable or a credential sets a key inside `key`. For example, CACHE_SIZE sets
+    /// `cache.size`, unless `siblings` contains a key called `cacheSize`.
     func hasOverride(inside key: SettingKey, siblings: some Sequence<String>) -> Bool {
         let prefix = key.variableName + "_"
         let others = siblings.map { (key.dropLast() + [$0]).variableName }.filter { $0.hasPrefix(prefix) }

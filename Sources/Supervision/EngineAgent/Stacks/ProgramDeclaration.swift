@@ -53,13 +53,16 @@ struct ProgramDeclaration: AgentSettings {
         case leaseDuration = "lease-duration"
     }
 
-    /// How long the program may go without a sign of health before it is restarted. Zero means no limit. By default, only a program that declares a lease and a probe has a limit, so that it releases the lease if its probe keeps failing.
+    /// How long the program may go without a sign of health before it is restarted. Zero means no limit. By default,
+    /// only a program that declares a lease and a probe has a limit, so that it releases the lease if its probe keeps
+    /// failing.
     private var watchdogLimit: Duration {
         self.watchdog
             ?? (self.lease == nil || self.probe.isEmpty ? .zero : self.probeInterval * ProbeRules.failureLimit)
     }
 
-    /// A normalized copy that a reload uses to compare declarations. If the copies of the old and the new declaration are equal, the program needs no restart on this host.
+    /// A normalized copy that a reload uses to compare declarations. If the copies of the old and the new declaration
+    /// are equal, the program needs no restart on this host.
     var behaviour: Self {
         var copy = self
         (copy.essential, copy.manual) = (false, false)
@@ -75,7 +78,8 @@ struct ProgramDeclaration: AgentSettings {
         return copy
     }
 
-    /// The declaration to use if an operator starts the program while the agent already runs. It turns `ends-stack` off, so that the end of this program does not stop all others.
+    /// The declaration to use if an operator starts the program while the agent already runs. It turns `ends-stack`
+    /// off, so that the end of this program does not stop all others.
     var onRequest: Self {
         guard self.endsStack else { return self }
         var copy = self
@@ -187,7 +191,8 @@ struct ProgramDeclaration: AgentSettings {
     private static let missingCluster =
         "\"lease\" needs a cluster: put a client configuration into /etc/holdfast/client.json or HOLDFAST_CONFIG, and reload. An agent of your own also needs Graph.programLeases"
 
-    /// Describes a missing file or cluster that would keep the program from starting now. This is only a warning, because a job or an operator may still provide what is missing.
+    /// Describes a missing file or cluster that would keep the program from starting now. This is only a warning,
+    /// because a job or an operator may still provide what is missing.
     func missingPart(hasCluster: Bool) -> String? {
         if self.lease != nil, !hasCluster { return Self.missingCluster }
         return [self.command, self.probe].filter { !$0.isEmpty }.compactMap { self.program($0).missingFile }.first
@@ -220,7 +225,8 @@ struct ProgramDeclaration: AgentSettings {
         }
         .readiness(self.readiness)
         .stopping(graceful: self.stopTimeout)
-        // A program with `ends-stack` normally shuts the agent down with its exit status. If the program cannot start or misses a time limit, there is no such status, so this restart policy shuts the agent down instead.
+        // A program with `ends-stack` normally shuts the agent down with its exit status. If the program cannot start
+        // or misses a time limit, there is no such status, so this restart policy shuts the agent down instead.
         .restart(self.endsStack ? RestartPolicy(budget: 1, exhausted: .endEngine(code: EXIT_FAILURE)) : .standard)
         manifold.form = self.job ? .job : .worker
         manifold.hasProbe = !self.probe.isEmpty

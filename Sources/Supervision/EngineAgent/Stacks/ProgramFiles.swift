@@ -10,7 +10,8 @@ struct ProgramEntry: Sendable {
     /// The line number of each key in the YAML file.
     var lines: [SettingKey: Int] = [:]
 
-    /// Returns `FILE:LINE` for a key of this program. If the file lacks the key, uses the line of the nearest key that encloses it.
+    /// Returns `FILE:LINE` for a key of this program. If the file lacks the key, uses the line of the nearest key that
+    /// encloses it.
     func site(of key: SettingKey = []) -> String {
         let line = (0...key.count).reversed().lazy.compactMap { self.lines[[self.name] + key.prefix($0)] }.first
         return self.path + (line.map { ":\($0)" } ?? "")
@@ -26,7 +27,8 @@ enum ProgramFiles {
     static let stackName = "holdfast.yaml"
     static let largestSize = 256 << 10
     private static let removedSuffix = ".program.json"
-    /// The endings of the names of program files. `NAME.program.json` is no longer supported, but is included so that the agent can report such a file instead of ignoring it.
+    /// The endings of the names of program files. `NAME.program.json` is no longer supported, but is included so that
+    /// the agent can report such a file instead of ignoring it.
     static let suffixes = [Self.stackName, Self.removedSuffix]
     private static let mostPrograms = 256
 
@@ -48,7 +50,8 @@ enum ProgramFiles {
 
     /// Throws an error with one line for each program or key that is not valid.
     ///
-    /// - Parameter directory: the base of relative paths. Its symbolic links are not resolved here, so that each start of a program follows their current targets.
+    /// - Parameter directory: the base of relative paths. Its symbolic links are not resolved here, so that each start
+    ///   of a program follows their current targets.
     static func read(_ bytes: [UInt8], path: String, directory: String) throws -> [ProgramEntry] {
         if path.hasSuffix(Self.removedSuffix) {
             let keys = (try? JSONValue.parse(bytes))?.object?.map(\.key) ?? []

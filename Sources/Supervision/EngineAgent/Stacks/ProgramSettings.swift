@@ -33,7 +33,8 @@ enum CommandSetting: Codable, Equatable, Sendable {
     }
 }
 
-/// The priority with which a program competes for its lease: one number, or a number for each host name. The second form lets all hosts use the same file.
+/// The priority with which a program competes for its lease: one number, or a number for each host name. The second
+/// form lets all hosts use the same file.
 enum PrioritySetting: Codable, Equatable, Sendable {
     case number(Int)
     case byHost([String: Int])

@@ -3,7 +3,8 @@ import HoldfastUtilities
 import Logging
 import ProcessWorkers
 
-/// An agent whose purpose is to run a *stack*: the set of external programs that its files declare. If one declaration is invalid, the agent rejects all of them.
+/// An agent whose purpose is to run a *stack*: the set of external programs that its files declare. If one declaration
+/// is invalid, the agent rejects all of them.
 package protocol StackAgent: Agent {}
 
 extension Agent {
@@ -12,9 +13,11 @@ extension Agent {
 
 /// The options and the state of a running `StackAgent`. Thread-safe.
 package struct Stack: Sendable {
-    /// The name of the only file, if the agent does not read a whole directory. As with a Makefile, the agent does not check who can change this file.
+    /// The name of the only file, if the agent does not read a whole directory. As with a Makefile, the agent does not
+    /// check who can change this file.
     var file: String?
-    /// The programs that the user has named on the command line. If it is empty, all programs run except those with the key `manual`.
+    /// The programs that the user has named on the command line. If it is empty, all programs run except those with the
+    /// key `manual`.
     var selection: [String] = []
     /// The status with which the agent must exit, because of a program with `ends-stack`.
     let exitStatus = Locked<Int32?>(nil)
@@ -61,7 +64,8 @@ struct ProgramSet {
             engine?.shutdown()
         }
         manifold.startsOnRequest = startsOnRequest
-        // If a selected program has `ends-stack`, limit how often the programs that it needs may fail. Otherwise, `run tests` would wait forever for a migration that always fails.
+        // If a selected program has `ends-stack`, limit how often the programs that it needs may fail. Otherwise,
+        // `run tests` would wait forever for a migration that always fails.
         let awaited = self.inputs(of: selection.filter { self.programs[$0]?.endsStack == true })
         if awaited.contains(entry.name), !entry.declaration.endsStack {
             let attempts = exchange(&manifold.isManualJob, with: false) ? 1 : 3
@@ -98,7 +102,8 @@ struct ProgramSet {
                 )
             }
         }
-        // Reject a program that needs another program with the same lease, because both could never hold it at once. The needed program may be a job, because a job releases its lease before its dependents start.
+        // Reject a program that needs another program with the same lease, because both could never hold it at once.
+        // The needed program may be a job, because a job releases its lease before its dependents start.
         guard let lease = program.lease,
             let holder = self.inputs(of: [entry.name]).sorted().first(where: {
                 self.programs[$0]?.lease == lease && self.programs[$0]?.job == false

@@ -2,7 +2,8 @@ import DependencyEngine
 import HoldfastUtilities
 import Logging
 
-/// Logs what the agent is waiting for while programs start or stop slowly. The log would otherwise be silent, because the engine reports no event during such a wait.
+/// Logs what the agent is waiting for while programs start or stop slowly. The log would otherwise be silent, because
+/// the engine reports no event during such a wait.
 struct StackProgress {
     /// How long a program may take to become ready before the log says what it waits for.
     private static let patience = Duration.seconds(3)
@@ -14,7 +15,8 @@ struct StackProgress {
 
     init(logger: Logger) { self.logger = logger }
 
-    /// Logs one line for each program that starts slowly, or that waits as a standby for its lease. Does not repeat these lines.
+    /// Logs one line for each program that starts slowly, or that waits as a standby for its lease. Does not repeat
+    /// these lines.
     mutating func logSlowStarts(in report: EngineReport, now: Uptime) {
         let previous = exchange(&self.starts, with: [:])
         for program in report.manifolds where program.state == .started {
@@ -34,7 +36,8 @@ struct StackProgress {
         }
     }
 
-    /// Logs which programs delay the agent's shutdown, and what a further signal would do. Logs again whenever this information changes.
+    /// Logs which programs delay the agent's shutdown, and what a further signal would do. Logs again whenever this
+    /// information changes.
     mutating func logStop(awaiting programs: [String], running: [String], hasSignal: Bool, hasTerminal: Bool) {
         guard !programs.isEmpty else { return }
         var message = "waiting for \(programs.abbreviated()) to stop"

@@ -10,7 +10,8 @@ struct YAMLDocument {
     }
 
     static let deepestLevel = 8
-    /// The maximum size of a document in bytes, with its aliases expanded. Each value counts as 16 additional bytes, so that the number of empty values is limited too.
+    /// The maximum size of a document in bytes, with its aliases expanded. Each value counts as 16 additional bytes, so
+    /// that the number of empty values is limited too.
     static let largestSize = 2 << 20
 
     private(set) var root = JSONValue.null

@@ -15,20 +15,23 @@ package final class HostResolver: Sendable {
     }
 
     package static let shared = HostResolver(HostResolver.askSystem)
-    /// How long to wait for a DNS look-up if no address of the host is known yet. The time is this long because the system's resolver waits 5 s for each of up to three name servers.
+    /// How long to wait for a DNS look-up if no address of the host is known yet. The time is this long because the
+    /// system's resolver waits 5 s for each of up to three name servers.
     private static let longestWait = TimeAmount.seconds(12)
     private static let waitWithKnownAddresses = TimeAmount.milliseconds(50)
 
     private let hosts = Locked<[String: Host]>([:])
     private let ask: @Sendable (String) -> [String]
 
-    /// Creates a resolver that looks up names with `ask`. That function may block, and returns the IP addresses of a name.
+    /// Creates a resolver that looks up names with `ask`. That function may block, and returns the IP addresses of a
+    /// name.
     init(_ ask: @escaping @Sendable (String) -> [String]) { self.ask = ask }
 
     /// The last known IP addresses of each name.
     package var known: [String: [String]] { self.hosts.withLock { $0.mapValues(\.addresses) }.filter { !$1.isEmpty } }
 
-    /// Adds IP addresses that an earlier process has saved from `known`. Names that already have addresses are not changed.
+    /// Adds IP addresses that an earlier process has saved from `known`. Names that already have addresses are not
+    /// changed.
     package func remember(_ known: [String: [String]]) {
         self.hosts.withLock { hosts in
             for (name, addresses) in known where hosts[name]?.addresses ?? [] == [] {
@@ -37,7 +40,8 @@ package final class HostResolver: Sendable {
         }
     }
 
-    /// Looks up the hosts of these `host:port` strings. Returns as soon as one host has an IP address, all look-ups have failed, or the task is cancelled.
+    /// Looks up the hosts of these `host:port` strings. Returns as soon as one host has an IP address, all look-ups
+    /// have failed, or the task is cancelled.
     package func waitForAny(of addresses: [String], on loop: any EventLoop) async {
         let (results, continuation) = AsyncStream.makeStream(of: Bool.self)
         let names = addresses.compactMap { try? HostAndPort($0).host }
@@ -49,7 +53,9 @@ package final class HostResolver: Sendable {
         _ = await results.prefix(names.count).contains(true)
     }
 
-    /// Returns the IP addresses of a host, or an empty array if the look-up fails and none are known. If `takesTurn` is true, each call rotates the list by one. This spreads connections over the addresses, which can belong to different controllers. Otherwise the addresses have the order that the system prefers.
+    /// Returns the IP addresses of a host, or an empty array if the look-up fails and none are known. If `takesTurn` is
+    /// true, each call rotates the list by one. This spreads connections over the addresses, which can belong to
+    /// different controllers. Otherwise the addresses have the order that the system prefers.
     package func addresses(of name: String, on loop: any EventLoop, takesTurn: Bool = true) -> EventLoopFuture<[String]>
     {
         guard !name.isIPAddress else { return loop.makeSucceededFuture([name]) }
@@ -74,7 +80,8 @@ package final class HostResolver: Sendable {
         }
     }
 
-    /// Returns the IP addresses of a host after waiting for a DNS look-up without a time limit. If the look-up fails, returns the last known addresses.
+    /// Returns the IP addresses of a host after waiting for a DNS look-up without a time limit. If the look-up fails,
+    /// returns the last known addresses.
     package func newAnswer(for name: String, on loop: any EventLoop) -> EventLoopFuture<[String]> {
         guard !name.isIPAddress else { return loop.makeSucceededFuture([name]) }
         let lookup = self.hosts.withLock { hosts in

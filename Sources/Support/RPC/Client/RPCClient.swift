@@ -129,7 +129,9 @@ package final class RPCClient: Sendable {
     ///   must not block, because it usually runs on the connection's event loop. But if the connection is already
     ///   closed, it runs on the current thread before this method returns.
     ///
-    /// If `mayWait` is true, the call can be delayed for up to 50 ms, so that it shares one write with other such calls. The server then wakes up only once for all of them. The first such call after a quiet period is not delayed, and a call without `mayWait` sends all delayed calls at once.
+    /// If `mayWait` is true, the call can be delayed for up to 50 ms, so that it shares one write with other such
+    /// calls. The server then wakes up only once for all of them. The first such call after a quiet period is not
+    /// delayed, and a call without `mayWait` sends all delayed calls at once.
     package func begin(
         facade: String,
         version: Int,
@@ -214,7 +216,8 @@ final class RPCClientHandler: ChannelInboundHandler {
     private var timer: Scheduled<Void>?
     private var timerDeadline = NIODeadline.distantFuture
     private var isClosing = false
-    /// The earliest time at which the next batch of delayed calls (`Call.mayWait`) is sent, unless an urgent call sends them sooner.
+    /// The earliest time at which the next batch of delayed calls (`Call.mayWait`) is sent, unless an urgent call sends
+    /// them sooner.
     private var nextBatch = NIODeadline.distantPast
     private var isBatchScheduled = false
     private let eventLoop: any EventLoop

@@ -105,7 +105,8 @@ final class UpgradeClientHandler: ChannelInboundHandler, RemovableChannelHandler
     }
 
     private let address: String
-    /// The DNS name that the server's certificate must contain. A matching IP address in the certificate is not enough. Nil skips this check.
+    /// The DNS name that the server's certificate must contain. A matching IP address in the certificate is not enough.
+    /// Nil skips this check.
     private let requiredName: String?
     private let request: HTTPRequestHead
     private let webSocket: NIOWebSocketClientUpgrader?

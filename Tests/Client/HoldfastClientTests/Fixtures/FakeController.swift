@@ -71,7 +71,8 @@ final class FakeController: Sendable {
 
     func stop() async { await self.server.close(grace: .zero) }
 
-    /// Keeps the replies that the test never sends. A reply that is deallocated without being sent would send an error to the client.
+    /// Keeps the replies that the test never sends. A reply that is deallocated without being sent would send an error
+    /// to the client.
     private static let kept = Locked<[RPCReply]>([])
 
     private struct Handler: RPCHandler {

@@ -132,7 +132,8 @@ extension EngineMachine {
 }
 
 extension MachineNode {
-    /// For each input, the generation (start number) of the provider whose output the worker received when it started, or 0 if it received none. Always 0 for deferred inputs and `after` inputs.
+    /// For each input, the generation (start number) of the provider whose output the worker received when it started,
+    /// or 0 if it received none. Always 0 for deferred inputs and `after` inputs.
     var received: [Int] { self.inputs.map { $0.isInUse ? $0.generation : 0 } }
 }
 

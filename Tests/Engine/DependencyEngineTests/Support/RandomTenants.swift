@@ -32,7 +32,8 @@ struct RandomTenants {
 
     /// For each prefix, the prefixes of the blocks that can be nested in it.
     private static let layout = ["": ["main", "plugin"], "main": ["main/eu"], "t": ["t/a", "t/b"], "t/a": ["t/a/eu"]]
-    /// The prefixes that are installed at run time, separately from the main graph. An enclosing prefix is listed before the prefixes inside it.
+    /// The prefixes that are installed at run time, separately from the main graph. An enclosing prefix is listed
+    /// before the prefixes inside it.
     private static let separate = ["main/x", "t", "t/a/x", "t/c"]
 
     var world: RandomWorld
@@ -75,7 +76,8 @@ struct RandomTenants {
         self.check()
     }
 
-    /// Stops injecting failures, resumes everything that is parked, and reloads. Then checks that the workers are the same as in a new machine with the same declarations.
+    /// Stops injecting failures, resumes everything that is parked, and reloads. Then checks that the workers are the
+    /// same as in a new machine with the same declarations.
     mutating func compareWithFreshStart() throws {
         self.world.isHealed = true
         while !self.parked.isEmpty { try self.resumeOutermost() }
@@ -134,7 +136,8 @@ struct RandomTenants {
             readiness: isJob ? .signalled : .started,
             isJob: isJob
         )
-        // Always declare version 0 of the settings, as if the worker still used the settings with which it first started. `source` returns the current version.
+        // Always declare version 0 of the settings, as if the worker still used the settings with which it first
+        // started. `source` returns the current version.
         let source = SettingSource { [version] in version.withLock { $0 } }
         if self.world.chance(0.4) { worker.settings = [DeclaredSetting(UInt64(0), source: source)] }
         return worker

@@ -50,7 +50,8 @@ extension RandomWorld {
         }
     }
 
-    /// The versions of the settings that a worker of this manifold would use if it started now. This includes the versions that its running required inputs use.
+    /// The versions of the settings that a worker of this manifold would use if it started now. This includes the
+    /// versions that its running required inputs use.
     func versions(of id: ManifoldID) -> Set<UInt64> {
         let node = self.machine.nodes[id]
         let inputs = node.inputs.filter { $0.kind == .required && !$0.isAfter }

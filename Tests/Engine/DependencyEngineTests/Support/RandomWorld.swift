@@ -196,7 +196,8 @@ struct RandomWorld {
         }
     }
 
-    /// Identifies the latest instance of a manifold that `begin` has created. Do not use the machine's own `generation` for this, because it increases before `begin` is called.
+    /// Identifies the latest instance of a manifold that `begin` has created. Do not use the machine's own `generation`
+    /// for this, because it increases before `begin` is called.
     private func key(_ id: ManifoldID) -> Key { Key(id: id, generation: self.begun[id] ?? 0) }
 
     private mutating func begin(_ id: ManifoldID) {

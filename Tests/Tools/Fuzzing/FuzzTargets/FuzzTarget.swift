@@ -99,7 +99,9 @@ import HoldfastJSON
 
         // MARK: Other controllers
 
-        /// Passes the input to a controller as if another controller had sent it. If the first byte is 0, the other bytes arrive unchanged. Otherwise, they are converted to valid frames that follow a correct hello. For each frame, the input then has one byte each for the stream, `remaining` and the length, followed by the payload.
+        /// Passes the input to a controller as if another controller had sent it. If the first byte is 0, the other
+        /// bytes arrive unchanged. Otherwise, they are converted to valid frames that follow a correct hello. For each
+        /// frame, the input then has one byte each for the stream, `remaining` and the length, followed by the payload.
         private static func receiveFromPeer(_ input: [UInt8]) {
             let (channel, identity) = (EmbeddedChannel(), InMemoryAPI.identity)
             let links = PeerLinks(identity, eventLoop: channel.eventLoop, logger: Self.logger) { _, loop, _ in
