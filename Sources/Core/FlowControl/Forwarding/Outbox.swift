@@ -190,8 +190,8 @@ package struct Outbox: Sendable {
     private mutating func enqueue(_ position: Int, of call: inout OpenCall, sendBy: Uptime = .zero) {
         self.setPhase(.waiting, position, of: &call)
         let entry = call.entries[position]
-        // Sort renewals by the expiry of their lease, and all other operations last. So a renewal that waits among the
-        // claims, because it was sent early, goes before the claims of its account.
+        // Within each account, renewals go first, ordered by the expiry of their lease. This also applies in the queue
+        // of claims, which holds the renewals that are not yet due.
         let isRenewal = entry.assessment.operationClass == .extend
         let expiry = isRenewal ? (call.added + (entry.leaseLeft ?? .zero)).inSeconds : .infinity
         self.waiting[entry.rank.rawValue].insert(
