@@ -22,7 +22,7 @@ import Testing
                 holdfast account rotate app --keep-old-for 720h --token-file token --save app.json
                 holdfast account rotate app --keep-old-for 720h --token-file token | grep unchanged
                 grep 'rotate the token of user-app (user), and to keep the old one for 2592000000 ms' 1/log
-                fails 1 holdfast account rotate app --keep-old-for 1h --save app.json 2>errors
+                fails 64 holdfast account rotate app --keep-old-for 1h --save app.json 2>errors
                 grep 'is still valid' errors
                 works first
                 works app

@@ -201,7 +201,7 @@ import Testing
         try await self.run(
             #"""
             echo '{"traps": true}' >/etc/shop.json
-            for _ in 1 2 3; do SWIFT_BACKTRACE=enable=no fails 1 shop --state state 2>log; done
+            for _ in 1 2 3; do SWIFT_BACKTRACE=enable=no fails '13[23]' shop --state state 2>log; done
             grep 'the worker import has crashed' log
             mkdir /plugins
             echo 'job: {command: setsid sleep 999 & echo $! >/daemon; wait, probe: test -s /daemon}' >/plugins/holdfast.yaml

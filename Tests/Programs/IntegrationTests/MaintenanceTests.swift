@@ -457,7 +457,7 @@ extension TestCluster {
             let files = ["old", "new"].map { "\(cluster.directory)/\($0).json" }
             try await cluster.succeed("account", "add", "app", "--role", "user", "--save", files[0])
             try await cluster.succeed("lease", "pin", "pinned")
-            try await cluster.succeed("lease", "claim", "pinned", "--holder", "gone", "--for", "1s")
+            try await cluster.succeed("lease", "claim", "pinned", "--holder", "gone", "--for", "2s")
 
             // Rotate at the only upgraded controller, so that a leader of the previous release must apply the rotation.
             try await restart(1...1, with: program("holdfastd"))

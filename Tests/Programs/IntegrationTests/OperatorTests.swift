@@ -154,17 +154,17 @@ import Testing
         try await Shell.with { shell in
             try await shell.expect(
                 """
-                says() { fails 1 holdfast "${@:2}" >printed 2>errors; [ ! -s printed ]; grep -- "$1" errors; }
-                says "'release'.*revoke" lease release db
-                says 'needs a unit' lease claim db --for 30
-                says 'not applied' lease extend db --holder a
+                says() { fails $1 holdfast "${@:3}" >printed 2>errors; [ ! -s printed ]; grep -- "$2" errors; }
+                says 64 "'release'.*revoke" lease release db
+                says 64 'needs a unit' lease claim db --for 30
+                says 3 'not applied' lease extend db --holder a
                 for team in red blue; do holdfast model add $team; holdfast account add mysql/0 --role agent --model $team --save $team.json; done
-                says 'model red, not blue' account rotate mysql/0:blue --save red.json
+                says 1 'model red, not blue' account rotate mysql/0:blue --save red.json
                 holdfast account rotate mysql/0:red --save red.json
                 holdfast account add app --role user --save app.json
                 export HOLDFAST_CONFIG=app.json
                 holdfast lease claim db --holder app --instance one --for 1h
-                says '--instance one' lease revoke db --holder app
+                says 3 '--instance one' lease revoke db --holder app
                 """
             )
         }

@@ -4,7 +4,7 @@
 //     the engine:    idle ──> running ──> draining ──> stopping ──> stopped
 //
 //     a manifold:    down ──> running (starting ──> started ──> ready) ──> stopping ──> down
-//                                └───────────── ──── fails by itself ─────────────────────^
+//                                └────────────────── fails by itself ─────────────────────^
 
 extension EngineMachine {
     /// Something that happens to one manifold.
