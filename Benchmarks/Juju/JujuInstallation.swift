@@ -61,7 +61,8 @@ struct JujuInstallation {
                 let changed = before.subtracting(try await Self.tokens(models, admin)).count
                 return """
                     \(models) models, \(applications) applications and \(units.count) units, each with its own account and connection: a rolling restart changed \
-                    \(changed) of \(before.count) leaders. Seconds until all units were back: \(seconds). Megabytes: \(try await Self.memory(cluster)).
+                    \(changed) of \(before.count) leaders. After the three restarts, all units had reconnected within \(Self.list(seconds)) s. \
+                    The controllers used \(Self.list(try await Self.memory(cluster))) MB of memory.
                     """
             }
         }
@@ -84,7 +85,12 @@ struct JujuInstallation {
             memory.append(megabytes)
         }
         return
-            "Megabytes of each controller for \(count) models of 3000 leases: \(memory[0]). For the same leases in one model: \(memory[1])."
+            "With \(count) models of 3000 leases each, the controllers used \(Self.list(memory[0])) MB. "
+            + "With the same leases in one model, they used \(Self.list(memory[1])) MB."
+    }
+
+    private static func list(_ numbers: [some BinaryInteger]) -> String {
+        numbers.map { "\($0)" }.joined(separator: ", ")
     }
 
     private static func addModels(_ count: Int, _ admin: LeaseClient) async throws {

@@ -2,7 +2,8 @@ import HoldfastHolding
 import HoldfastUtilities
 
 extension LeaseClient {
-    /// Waits for a lease or one of its slots, and leaves it held for the duration of the request, without extending it.
+    /// Waits for a lease or one of its slots, and claims it for `request.duration`. The lease is not extended after
+    /// this call returns.
     ///
     /// This call never revokes the lease, because other processes may hold it under the same holder name and instance.
     ///

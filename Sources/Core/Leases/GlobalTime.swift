@@ -11,8 +11,8 @@ package struct GlobalTime: Hashable, Comparable, Sendable {
 
     package static let zero = GlobalTime(milliseconds: 0)
     /// The global time at which simulations and clusters with fault injection begin: 50 days, which is more than 2³²
-    /// milliseconds. A replica that has applied no entries still has the time 0. So tests include a replica whose time
-    /// is days behind, as happens in a cluster that has run for long.
+    /// milliseconds. A new replica has the time 0 until it applies an entry, so it begins many days behind. This tests
+    /// what happens when a replica joins an old cluster.
     package static let startOfTests = GlobalTime(milliseconds: 50 * 86_400_000)
     package static let distantFuture = GlobalTime(milliseconds: .max)
 

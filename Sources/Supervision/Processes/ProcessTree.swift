@@ -160,8 +160,8 @@ package struct ProcessTree: Sequence, IteratorProtocol {
                 pending: status.signals("ShdPnd"),
                 waitCount: isWaiting ? status["voluntary_ctxt_switches"].first.flatMap { Int($0) } : nil
             )
-            // A script starts a background job without input, and with SIGINT and SIGQUIT ignored. Many shells ignore
-            // SIGQUIT anyway.
+            // Detect a script's background job (`command &`): it reads from /dev/null, and ignores SIGINT and SIGQUIT.
+            // If the process is a shell, check SIGINT, because many shells always ignore SIGQUIT.
             let isInBackground = input == "/dev/null" && ignored.contains(shell == nil ? SIGQUIT : SIGINT)
             if isOwn { (self.ownInput, self.isInBackground) = (input, isInBackground) }
             process?.shell = shell

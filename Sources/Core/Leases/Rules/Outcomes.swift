@@ -92,8 +92,9 @@ extension LeaseState {
             }
         }
         guard self.isStillStored(notAfter) else { return .resolved(.forgotten) }
-        // Store `never` only while less than three quarters of the table are in use, as for the outcomes of claims. The
-        // rest of the table is reserved for more urgent operations.
+        // The outcome `never` prevents the operation from being applied later. Like a claim's outcome, it is stored
+        // only if the table is less than three quarters full. The rest of the table is reserved for more urgent
+        // operations.
         guard self.results.hasCapacity(for: .claim) else {
             // There is no space to store `never`. If `notAfter` has passed, that does not matter, because the operation
             // is rejected anyway. Otherwise, the operation could still be applied, so do not return `never`.

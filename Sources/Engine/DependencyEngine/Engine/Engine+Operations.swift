@@ -69,8 +69,9 @@ extension Engine {
         self.machine.ids[name].flatMap { self.machine.nodes[$0].manifold }?.isQuarantinable == true
     }
 
-    /// Returns the workers and prefixes for which the agent must save or delete a park if it carries out `request`.
-    /// Throws the error that the request itself would throw.
+    /// An agent saves which workers and prefixes are parked, so that they stay parked after it restarts. Returns the
+    /// names that `request` adds to that record or removes from it. Throws the error that the request itself would
+    /// throw.
     ///
     /// An agent saves parks so that they survive its restart. It does so only for quarantinable workers, and for the
     /// prefixes that contain such a worker.

@@ -5,12 +5,12 @@ public import ServiceLifecycle
 // four. See also `Manifold+CompilerMessages.swift`.
 @available(*, unavailable, message: "the closure must have one argument for each input")
 extension Manifold {
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public init<A: Input, W: Worker>(_: String, needs _: A, start: InputClosure<W, A>, ready: Probe<W> = nil) {
         fatalError()
     }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public init<A: Input, B: Input, W: Worker>(
         _: String,
         needs _: A,
@@ -19,7 +19,7 @@ extension Manifold {
         ready: Probe<W> = nil
     ) { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public init<A: Input, B: Input, C: Input, W: Worker>(
         _: String,
         needs _: A,
@@ -29,7 +29,7 @@ extension Manifold {
         ready: Probe<W> = nil
     ) { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public init<A: Input, B: Input, C: Input, D: Input, W: Worker>(
         _: String,
         needs _: A,
@@ -40,7 +40,7 @@ extension Manifold {
         ready: Probe<W> = nil
     ) { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public init<A: Input, W: Worker, Value>(
         _: Resource<Value>,
         needs _: A,
@@ -49,7 +49,7 @@ extension Manifold {
         provides: (W) -> Value
     ) { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public init<A: Input, B: Input, W: Worker, Value>(
         _: Resource<Value>,
         needs _: A,
@@ -59,7 +59,7 @@ extension Manifold {
         provides: (W) -> Value
     ) { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public init<A: Input, B: Input, C: Input, W: Worker, Value>(
         _: Resource<Value>,
         needs _: A,
@@ -70,7 +70,7 @@ extension Manifold {
         provides: (W) -> Value
     ) { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public init<A: Input, B: Input, C: Input, D: Input, W: Worker, Value>(
         _: Resource<Value>,
         needs _: A,
@@ -82,7 +82,7 @@ extension Manifold {
         provides: (W) -> Value
     ) { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func service<A: Input, S: Service>(
         _: String,
         needs _: A,
@@ -90,7 +90,7 @@ extension Manifold {
         ready: Probe<S> = nil
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func service<A: Input, B: Input, S: Service>(
         _: String,
         needs _: A,
@@ -99,7 +99,7 @@ extension Manifold {
         ready: Probe<S> = nil
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func service<A: Input, B: Input, C: Input, S: Service>(
         _: String,
         needs _: A,
@@ -109,7 +109,7 @@ extension Manifold {
         ready: Probe<S> = nil
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func service<A: Input, B: Input, C: Input, D: Input, S: Service>(
         _: String,
         needs _: A,
@@ -120,7 +120,7 @@ extension Manifold {
         ready: Probe<S> = nil
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func service<A: Input, S: Service, Value>(
         _: Resource<Value>,
         needs _: A,
@@ -129,7 +129,7 @@ extension Manifold {
         provides: (S) -> Value
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func service<A: Input, B: Input, S: Service, Value>(
         _: Resource<Value>,
         needs _: A,
@@ -139,7 +139,7 @@ extension Manifold {
         provides: (S) -> Value
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func service<A: Input, B: Input, C: Input, S: Service, Value>(
         _: Resource<Value>,
         needs _: A,
@@ -150,7 +150,7 @@ extension Manifold {
         provides: (S) -> Value
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func service<A: Input, B: Input, C: Input, D: Input, S: Service, Value>(
         _: Resource<Value>,
         needs _: A,
@@ -162,14 +162,14 @@ extension Manifold {
         provides: (S) -> Value
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func job<A: Input>(_: String, needs _: A, work: InputClosure<Void, A>) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func job<A: Input, B: Input>(_: String, needs _: A, _: B, work: InputClosure<Void, A, B>) -> Manifold
     { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func job<A: Input, B: Input, C: Input>(
         _: String,
         needs _: A,
@@ -178,7 +178,7 @@ extension Manifold {
         work: InputClosure<Void, A, B, C>
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func job<A: Input, B: Input, C: Input, D: Input>(
         _: String,
         needs _: A,
@@ -188,12 +188,12 @@ extension Manifold {
         work: InputClosure<Void, A, B, C, D>
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func job<A: Input, Value>(_: Resource<Value>, needs _: A, work: InputClosure<Value, A>) -> Manifold {
         fatalError()
     }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func job<A: Input, B: Input, Value>(
         _: Resource<Value>,
         needs _: A,
@@ -201,7 +201,7 @@ extension Manifold {
         work: InputClosure<Value, A, B>
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func job<A: Input, B: Input, C: Input, Value>(
         _: Resource<Value>,
         needs _: A,
@@ -210,7 +210,7 @@ extension Manifold {
         work: InputClosure<Value, A, B, C>
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func job<A: Input, B: Input, C: Input, D: Input, Value>(
         _: Resource<Value>,
         needs _: A,
@@ -220,7 +220,7 @@ extension Manifold {
         work: InputClosure<Value, A, B, C, D>
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func computed<A: Input, Value>(
         _: Resource<Value>,
         needs _: A,
@@ -228,7 +228,7 @@ extension Manifold {
         ready: Probe<Value> = nil
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func computed<A: Input, B: Input, Value>(
         _: Resource<Value>,
         needs _: A,
@@ -237,7 +237,7 @@ extension Manifold {
         ready: Probe<Value> = nil
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func computed<A: Input, B: Input, C: Input, Value>(
         _: Resource<Value>,
         needs _: A,
@@ -247,7 +247,7 @@ extension Manifold {
         ready: Probe<Value> = nil
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func computed<A: Input, B: Input, C: Input, D: Input, Value>(
         _: Resource<Value>,
         needs _: A,
@@ -258,7 +258,7 @@ extension Manifold {
         ready: Probe<Value> = nil
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func scoped<A: Input, Value>(
         _: Resource<Value>,
         needs _: A,
@@ -266,7 +266,7 @@ extension Manifold {
         ready: Probe<Value> = nil
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func scoped<A: Input, B: Input, Value>(
         _: Resource<Value>,
         needs _: A,
@@ -275,7 +275,7 @@ extension Manifold {
         ready: Probe<Value> = nil
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func scoped<A: Input, B: Input, C: Input, Value>(
         _: Resource<Value>,
         needs _: A,
@@ -285,7 +285,7 @@ extension Manifold {
         ready: Probe<Value> = nil
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report a closure with the wrong number of arguments.
+    /// Gives a clear compiler error for a closure with the wrong number of arguments.
     public static func scoped<A: Input, B: Input, C: Input, D: Input, Value>(
         _: Resource<Value>,
         needs _: A,

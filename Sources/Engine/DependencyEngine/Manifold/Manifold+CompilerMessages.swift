@@ -17,7 +17,7 @@ extension Manifold {
 
 @available(*, unavailable, message: "add `provides:`, a closure that returns the value, or use a String as the name")
 extension Manifold {
-    /// Makes the compiler report that `provides:` is missing.
+    /// Gives a clear compiler error if `provides:` is missing.
     public init<each I: Input, W, Value: Sendable>(
         _: Resource<Value>,
         needs _: repeat each I,
@@ -25,7 +25,7 @@ extension Manifold {
         ready: (@Sendable @concurrent (W) async throws -> Void)? = nil
     ) { fatalError() }
 
-    /// Makes the compiler report that `provides:` is missing.
+    /// Gives a clear compiler error if `provides:` is missing.
     public static func service<each I: Input, S: Service, Value: Sendable>(
         _: Resource<Value>,
         needs _: repeat each I,
@@ -36,38 +36,38 @@ extension Manifold {
 
 @available(*, unavailable, message: "add `needs:` with one input for each argument of the closure")
 extension Manifold {
-    /// Makes the compiler report that `needs:` is missing.
+    /// Gives a clear compiler error if `needs:` is missing.
     public init<First, each Other, W: Worker>(
         _: String,
         start: @escaping @Sendable @concurrent (First, repeat each Other) async throws -> W
     ) { fatalError() }
 
-    /// Makes the compiler report that `needs:` is missing.
+    /// Gives a clear compiler error if `needs:` is missing.
     public init<First, each Other, W: Worker, Value: Sendable>(
         _: Resource<Value>,
         start: @escaping @Sendable @concurrent (First, repeat each Other) async throws -> W,
         provides: @escaping @Sendable (W) -> Value
     ) { fatalError() }
 
-    /// Makes the compiler report that `needs:` is missing.
+    /// Gives a clear compiler error if `needs:` is missing.
     public static func job<First, each Other>(
         _: String,
         work: @Sendable @concurrent (First, repeat each Other) async throws -> Void
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report that `needs:` is missing.
+    /// Gives a clear compiler error if `needs:` is missing.
     public static func service<First, each Other, S: Service>(
         _: String,
         start: @Sendable @concurrent (First, repeat each Other) async throws -> S
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report that `needs:` is missing.
+    /// Gives a clear compiler error if `needs:` is missing.
     public static func computed<First, each Other, Value>(
         _: Resource<Value>,
         compute: @Sendable @concurrent (First, repeat each Other) async throws -> Value
     ) -> Manifold { fatalError() }
 
-    /// Makes the compiler report that `needs:` is missing.
+    /// Gives a clear compiler error if `needs:` is missing.
     public static func scoped<First, Value>(
         _: Resource<Value>,
         body: @Sendable @concurrent (First, Provide<Value>) async throws -> Void
@@ -76,7 +76,7 @@ extension Manifold {
 
 @available(*, unavailable, message: "the closure must have one argument for each input, and then `provide`")
 extension Manifold {
-    /// Makes the compiler report a closure whose only argument is `provide`.
+    /// Gives a clear compiler error for a closure whose only argument is `provide`.
     public static func scoped<First: Input, each Other: Input, Value>(
         _: Resource<Value>,
         needs _: First,
@@ -90,14 +90,14 @@ extension Manifold {
 
 @available(*, unavailable, message: "list the inputs without brackets, as in `needs: .database, .cache`")
 extension Manifold {
-    /// Makes the compiler report an array of inputs.
+    /// Gives a clear compiler error if `needs:` is mistakenly written as an array.
     public init<First, Second, each Other, W: Worker>(
         _: String,
         needs _: [any Input],
         start: @escaping @Sendable @concurrent (First, Second, repeat each Other) async throws -> W
     ) { fatalError() }
 
-    /// Makes the compiler report an array of inputs.
+    /// Gives a clear compiler error if `needs:` is mistakenly written as an array.
     public init<First, Second, each Other, W: Worker, Value: Sendable>(
         _: Resource<Value>,
         needs _: [any Input],
@@ -115,12 +115,12 @@ extension Manifold {
         "`start:` must return a Worker; for other results use .service, .job or .computed, and add `-> ClosureWorker` if it only throws"
 )
 extension Manifold {
-    /// Makes the compiler report that the start function does not return a `Worker`.
+    /// Gives a clear compiler error if the start function does not return a `Worker`.
     public init<each I: Input, W>(_: String, needs _: repeat each I, start: @escaping InputClosure<W, repeat each I>) {
         fatalError()
     }
 
-    /// Makes the compiler report that the start function does not return a `Worker`.
+    /// Gives a clear compiler error if the start function does not return a `Worker`.
     public init<each I: Input, W, Value: Sendable>(
         _: Resource<Value>,
         needs _: repeat each I,
@@ -131,7 +131,7 @@ extension Manifold {
 
 @available(*, unavailable, message: "return the value of the resource, or use a String as the name of the job")
 extension Manifold {
-    /// Makes the compiler report that a job does not return the value of its resource.
+    /// Gives a clear compiler error if a job does not return the value of its resource.
     public static func job<each I: Input, Result, Value: Sendable>(
         _: Resource<Value>,
         needs _: repeat each I,
@@ -146,7 +146,7 @@ extension Manifold {
 
 @available(*, unavailable, message: "write the closure's arguments in the same order as the inputs in `needs:`")
 extension Manifold {
-    /// Makes the compiler report two arguments in the wrong order.
+    /// Gives a clear compiler error for two arguments in the wrong order.
     @_disfavoredOverload
     public init<A: Input, B: Input, W: Worker>(
         _: String,
@@ -157,7 +157,7 @@ extension Manifold {
         fatalError()
     }
 
-    /// Makes the compiler report two arguments in the wrong order.
+    /// Gives a clear compiler error for two arguments in the wrong order.
     @_disfavoredOverload
     public init<A: Input, B: Input, W: Worker, Value: Sendable>(
         _: Resource<Value>,
@@ -176,8 +176,8 @@ extension Manifold {
     message: "collect the group with Manifold.computed, and use this input of the computed resource"
 )
 extension GroupInput {
-    /// Makes the compiler report that a group has no deferred input.
+    /// Gives a clear compiler error for `.deferred` on a group, which does not support it.
     public var deferred: DeferredInput<[Value]> { fatalError() }
-    /// Makes the compiler report that a group has no optional input.
+    /// Gives a clear compiler error for `.optional` on a group, which does not support it.
     public var optional: OptionalInput<[Value]> { fatalError() }
 }
