@@ -1,8 +1,10 @@
 """Runs docs/leases/python-recipes.md in real servers, and the client next to gevent and eventlet."""
 
+import json
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import sysconfig
@@ -42,15 +44,13 @@ def start(prefix):
 def serve(client, cleanup, tmp_path):
     """A function that writes `website.py` and starts a command next to it and to the module `holders`."""
 
-    def start(command, code, stderr=None):
+    def start(command, code):
         (tmp_path / "holders.py").write_text(HOLDERS)
         (tmp_path / "website.py").write_text(textwrap.dedent(code))
         # uWSGI uses the system's Python.
         packages = f"{Path(holdfast.__file__).parents[1]}:{sysconfig.get_path('purelib')}"
         environment = os.environ | {"PYTHONUNBUFFERED": "1", "PYTHONPATH": packages}
-        server = subprocess.Popen(
-            command.split(), cwd=tmp_path, env=environment, stdout=subprocess.PIPE, stderr=stderr, text=True
-        )
+        server = subprocess.Popen(command.split(), cwd=tmp_path, env=environment, stdout=subprocess.PIPE, text=True)
         cleanup.callback(cleanup.enter_context(server).kill)
         cleanup.callback(server.wait, 60)
         cleanup.callback(server.terminate)
@@ -186,13 +186,18 @@ def test_a_celery_worker_stops_its_holders_when_it_ends(client, serve, name, poo
 @pytest.mark.parametrize("options", ["--enable-threads", "--threads 2", "--enable-threads --lazy-apps"])
 def test_a_uwsgi_worker_stops_its_holders_when_it_ends(client, serve, tmp_path, name, options):
     when = "" if "lazy" in options else "uwsgi.post_fork_hook = lambda: "
-    server = serve(
-        f"{UWSGI} {options}", f"{WSGI}\nimport holders, uwsgi\n{when}holders.start('{name}')", subprocess.PIPE
-    )
+    code = f"{WSGI}\nimport holders, uwsgi\n{when}holders.start('{name}')"
+    server = serve(f"{UWSGI} --stats stats {options}", code)
     assert server.stdout.readline() == "started\n"
     subprocess.run(CURL, cwd=tmp_path, check=True)
-    # curl returns before the worker has finished and logged the request. Until then, uWSGI skips the exit handlers.
-    assert any("GET /" in line for line in server.stderr)
+
+    def is_idle():
+        with socket.socket(socket.AF_UNIX) as stats:
+            stats.connect(str(tmp_path / "stats"))
+            return json.load(stats.makefile())["workers"][0]["status"] == "idle"
+
+    # uWSGI skips the exit handlers of a busy worker. A worker is still busy just after it has logged its request.
+    wait_for("an idle worker", is_idle)
     server.terminate()
     assert server.stdout.read() == "told\n"
     assert list(client.list(name)) == [f"{name}continues", f"{name}open"]
