@@ -26,8 +26,9 @@ package struct Server: Hashable, Sendable {
     package var id: ServerID
     /// The address of the controller's API server, as `host:port`. It never changes.
     package var address: String
-    /// The address to which other controllers connect. Empty if they use `address`. Also empty until the cluster first
-    /// adds or removes a controller; see `MemberChange.peerAddresses`.
+    /// The address to which other controllers connect, or an empty string if they use `address`. It is also empty until
+    /// the cluster first adds or removes a controller, because the initial configuration lacks these addresses; see
+    /// `MemberChange.peerAddresses`.
     package var peerAddress: String
     /// Whether the controller counts towards a majority. False while a new controller is still receiving the log.
     package var isVoter: Bool

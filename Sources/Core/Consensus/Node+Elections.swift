@@ -28,19 +28,21 @@ struct CommitLatency {
 }
 
 struct ElectionState {
-    /// The upper limit for the adapted election time-out. A node waits for one to two times the time-out before it
-    /// starts an election.
+    /// The longest value to which a node raises its election time-out when commits are slow or elections fail. The
+    /// actual wait before an election is one to two times the time-out.
     static let longestTimeout: Milliseconds = 4_000
 
     var latency = CommitLatency()
-    /// The last term in which this node saw a commit. Each later term before the current one is a failed election.
+    /// The last term in which this node saw an entry being committed. The node counts each term between that term and
+    /// the current one as a failed election.
     var workingTerm: Term
     /// When each unfinished write of the term and vote began.
     var unsavedVotes: [Milliseconds] = []
     /// When the latest write of the term and vote ended.
     var voteSavedAt: Milliseconds?
-    /// How long the latest write of the term and vote took. On a new leader, this is instead the time from the end of
-    /// that write until the election was won. Reset to zero after a commit.
+    /// How long the latest write of the term and vote to the disk took. The election time-out grows with this value.
+    /// When this node wins an election, the value is replaced by the time that the node waited for votes after that
+    /// write. The value is reset to zero after a commit.
     var voteDuration: Milliseconds = 0
     /// The schedule for holding pre-votes without waiting for the election time-out. It is set when the leader's
     /// process appears to have ended. `next` is the time of the next pre-vote, and `end` is the time at which these
@@ -57,9 +59,9 @@ extension Node {
     /// The configured election time-out, or a longer one while commits are slow or after failed elections.
     package var electionTimeout: Milliseconds {
         let (configured, state) = (self.options.core.electionTimeout, self.election)
-        // Double the time-out for each failed election, which shows as a term without a commit. Do so only if pre-votes
-        // are on. Without them, a disconnected node raises its term at every time-out, so terms are no measure of
-        // failed elections.
+        // Double the time-out for each failed election. Count the failed elections as the terms that have passed since
+        // the last commit. This count is valid only with pre-votes: without them, a disconnected node raises its term
+        // at every time-out, even if no election has failed.
         let terms = self.options.core.preVote ? self.core.term - state.workingTerm : 0
         let doubled = configured << (min(max(terms, 1), 10) - 1)
         let needed = max(doubled, 3 * state.latency.usual, 2 * state.voteDuration)
@@ -79,8 +81,9 @@ extension Node {
         }
         if hasLeader || !self.election.unsavedVotes.isEmpty { self.election.early = nil }
         if self.core.role != .candidate { (self.election.isRequested, self.election.hasWithdrawn) = (false, false) }
-        // During a pre-vote, use the configured time-out instead of the longer, adapted one. Repeating a pre-vote early
-        // does no harm, because late replies still count. The exception is a pre-vote that the leader has requested.
+        // During a pre-vote, use the configured time-out, even if `electionTimeout` is currently longer. Repeating a
+        // pre-vote early does no harm, because late replies still count. But keep the longer time-out if the leader has
+        // requested this pre-vote to transfer its leadership.
         let isRepeatable = self.core.handle.isInPreVote && !self.election.isRequested
         self.core.handle.setElectionTimeout(isRepeatable ? self.options.core.electionTimeout : self.electionTimeout)
     }
@@ -99,8 +102,8 @@ extension Node {
         self.step(.timeout, now: now)
     }
 
-    /// Delays the election timer by the time that writing the vote took, because the messages that waited for this
-    /// write are sent only now.
+    /// Handles the end of a write of the term and vote to the disk. Delays the election timer by the duration of that
+    /// write, because the node's messages had to wait for the write and are sent only now.
     mutating func voteSaved(now: Milliseconds) {
         guard !self.election.unsavedVotes.isEmpty else { return }
         self.election.voteSavedAt = now
@@ -123,9 +126,9 @@ extension Node {
     mutating func handleElectionMessage(_ message: Message, from peer: ServerID, now: Milliseconds) -> Bool {
         switch message {
         case .timeoutNow(let request) where self.options.core.preVote:
-            // The leader asks this node to take over. Start an ordinary election with a pre-vote, because libraft would
-            // skip the pre-vote and raise the term. If this node were disconnected now, that higher term would later
-            // force the leader to step down.
+            // The leader asks this node to take over the leadership. Do not pass the request to libraft, which would
+            // raise the term at once. Start an ordinary election with a pre-vote instead. Otherwise a node that has
+            // just been disconnected would raise its term, and would force the leader to step down when it reconnects.
             guard self.core.role == .follower, self.core.leader == peer, request.term == self.core.term,
                 request.lastIndex == self.core.lastIndex
             else { return true }

@@ -1,8 +1,9 @@
-/// Whether Raft lets a controller serve clients, and why not. `ControllerHealth` adds the state of the other workers.
+/// Whether a controller's Raft node is healthy enough to serve clients, and the reason if it is not. `ControllerHealth`
+/// combines this with the state of the controller's other workers.
 package enum NodeHealth: String, Sendable {
     case healthy
-    /// This controller's disk writes are slow, but the other controllers do not commit much sooner. The controller
-    /// still serves clients.
+    /// This controller's disk writes are slow, but not so much slower than the cluster's commits that the disk counts
+    /// as stalled. The controller still serves clients.
     case diskSlow = "disk-slow"
     /// A write to this controller's disk takes much longer than the cluster needs to commit an entry.
     case diskStalled = "disk-stalled"
@@ -28,7 +29,8 @@ package enum NodeHealth: String, Sendable {
 /// The observations from which a node derives its `NodeHealth`.
 struct HealthState {
     static let slowWrite: Milliseconds = 500
-    /// While the other nodes keep committing, a write counts as stalled after this time plus four commit latencies.
+    /// A disk write counts as stalled if it takes this long plus four times the recent commit latency. This rule
+    /// applies only while the cluster has committed entries that are not on this node's disk yet.
     static let stalledWrite: Milliseconds = 2_000
     /// A write always counts as stalled after this time, even if commits are slow too.
     static let longestWrite: Milliseconds = 15_000
@@ -101,9 +103,9 @@ extension Node {
         self.transferLeadership(to: nil, now: now)
     }
 
-    /// Whether the node ignores all messages, because its disk has stalled while writing a vote or a snapshot. Replies
-    /// must wait until a vote is written, so they would pile up in memory. While a snapshot is being written, replies
-    /// would make the leader send the snapshot again.
+    /// Whether the node ignores all incoming messages, because its disk has stalled while writing a vote or a snapshot.
+    /// During the write of a vote, the node cannot send its replies, so they would pile up in memory. During the write
+    /// of a snapshot, the node's replies would make the leader send the snapshot again.
     var ignoresMessages: Bool {
         self.health == .diskStalled && (self.installing != nil || !self.election.unsavedVotes.isEmpty)
     }

@@ -1,9 +1,9 @@
 // How a node becomes and stops being the leader.
 
 struct LeadershipTransfer {
-    /// After a failed transfer of leadership, the leader waits this long before it starts another one, whether for an
-    /// operator or because of a stalled disk. The leader rejects proposals during each transfer, so holders need the
-    /// pause to extend their leases.
+    /// How long the leader waits after a failed transfer of leadership before it starts another one. The leader rejects
+    /// proposals during each transfer, so clients need this pause to extend their leases. The pause applies both to
+    /// transfers that an operator requests and to those that a stalled disk causes.
     static let pause: Milliseconds = 3_000
 
     /// The peer that must become the next leader. If nil, the node chooses a peer that has the whole log.

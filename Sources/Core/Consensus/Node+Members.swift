@@ -7,8 +7,8 @@ package struct MemberChange: Hashable, Sendable {
         /// Adds a controller with the next unused id. The leader makes the new controller a voter once that controller
         /// has received the log.
         case add(address: String, peerAddress: String)
-        /// Removes a controller. `isConfirmed` must be true if the controller to remove is reachable and only two
-        /// voters would remain, because the cluster then stops if either of them fails.
+        /// Removes a controller. The operator must confirm the removal (`isConfirmed`) if the controller is reachable
+        /// and only two voters would remain. A cluster with two voters stops if either of them fails.
         case remove(ServerID, isConfirmed: Bool)
     }
 
@@ -120,8 +120,9 @@ extension Node {
             !new.servers[$0].isVoter && self.isUpToDate(new.servers[$0].id, now: now)
         }
         guard ready.count >= (new.voters.count == 1 ? 2 : 1), self.prepareChange(now: now) else { return }
-        // Of the new controllers that are ready, choose the one that has sent a message most recently. A controller
-        // that has just failed still counts as reachable, and the cluster would stop if it became the second voter.
+        // Of the new controllers that are ready, choose the one that has sent a message most recently, because it is
+        // the least likely to have failed. A controller still counts as ready for a moment after it has failed. If such
+        // a controller became the second voter, the cluster would have no majority.
         func lastContact(_ index: Int) -> Milliseconds { self.contacts[new.servers[index].id] ?? 0 }
         guard let chosen = ready.max(by: { lastContact($0) < lastContact($1) }) else { return }
         new.servers[chosen].isVoter = true

@@ -28,8 +28,9 @@ extension Node {
         self.step(.receive(message, from: server), now: now)
     }
 
-    /// Detects a peer that has lost entries which it had acknowledged, and then transfers the leadership. The peer must
-    /// keep rejecting these entries for five election time-outs, because a single rejection can be a delayed message.
+    /// Transfers the leadership if a peer has lost entries that it had acknowledged, because only a new leader sends
+    /// them again. The entries count as lost once the peer has rejected them for five election time-outs. A single
+    /// rejection proves nothing, because it can be a delayed message.
     private mutating func checkForLostEntries(_ result: AppendEntriesResult, from peer: ServerID, now: Milliseconds) {
         guard result.term == self.core.term, result.rejectedIndex > 0, result.lastIndex < self.matchIndex(of: peer) ?? 0
         else {
@@ -129,8 +130,8 @@ extension Node {
         }
         for outgoing in update.messages { self.send(outgoing.message, to: outgoing.to, now: now) }
         self.updateLeadership(now: now)
-        // On a follower, do not apply entries here. New entries arrive only with the event `received`, and `handle`
-        // first starts writing them and then applies the committed entries. So the disk works while the entries are
+        // If a follower has received new entries, return without applying the committed ones. `Node.handle` applies
+        // them later, after it has started to write the new entries. So the disk write runs while the entries are being
         // applied.
         if update.entries != nil, self.core.role == .follower { return }
         if update.commitIndex != nil { self.applyCommitted(now: now) }
@@ -265,8 +266,8 @@ extension Node {
             snapshot.index = 1
             self.send(InstallSnapshot(term: append.term, snapshot: snapshot), to: peer, now: now)
         case .appendEntries(var append) where self.snapshotTransfers.isRunning(to: peer, now: now):
-            // Leave out the entries, because the peer rejects them until it has the snapshot. Repeating them with each
-            // heartbeat would delay the transfer.
+            // This peer is still receiving a snapshot, and rejects all entries until it has it. So send the message
+            // without its entries. Repeating them with each heartbeat would delay the transfer of the snapshot.
             append.fill(with: [])
             self.send(append, to: peer)
         case .appendEntries(let append): self.send(append, to: peer)

@@ -30,7 +30,8 @@ extension Node {
         self.actions.append(.takeSnapshot(self.appliedIndex))
     }
 
-    /// Whether the log is much larger than the state, or the state has become much smaller than its last snapshot.
+    /// Whether a new snapshot would free much memory. This is true if the log is much larger than the state, or if the
+    /// state has shrunk to less than half its size at the last snapshot.
     private var snapshotWouldFreeMemory: Bool {
         let (size, smallest) = (self.log.snapshotBytes, self.options.snapshotBytes / 12)
         return self.log.storedBytes > max(size, smallest)
@@ -124,8 +125,7 @@ extension Node {
 /// to send the snapshot again. The node ignores these repeated requests.
 struct SnapshotTransfers {
     /// For each peer, the index of the snapshot that it is receiving. If the peer has not acknowledged the snapshot at
-    /// the time `expiry`, the node can send the snapshot again. The time is `.max` until the driver has sent the last
-    /// byte.
+    /// the time `expiry`, the node can send the snapshot again. `expiry` is `.max` until the last byte has been sent.
     private var transfers: [ServerID: (index: LogIndex, expiry: Milliseconds)] = [:]
 
     /// Whether a peer is receiving or installing a snapshot.
@@ -143,7 +143,7 @@ struct SnapshotTransfers {
         if let running = self.transfers[peer], index >= running.index { self.transfers[peer] = nil }
     }
 
-    /// Records that the driver has stopped sending a snapshot. If `expiry` is nil, the snapshot was not sent
+    /// Records that the node's owner has stopped sending a snapshot. If `expiry` is nil, the snapshot was not sent
     /// completely, and the node can send it again immediately. Otherwise the node waits for the peer's acknowledgement
     /// until `expiry`.
     mutating func ended(to peer: ServerID, answerBy expiry: Milliseconds?) {

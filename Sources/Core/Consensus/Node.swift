@@ -21,9 +21,9 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     package internal(set) var rejectedEvents: UInt64 = 0
     package internal(set) var health = NodeHealth.healthy
 
-    /// Reads an entry from the disk. The node's owner must set this if it has left payloads on the disk at the start;
-    /// see `DurableState.releasedSizes`. The node then reads those entries one at a time when it applies them, and
-    /// returns the action `replayed` instead of their outputs.
+    /// Reads an entry from the disk. The node's owner must set this if the log was loaded without the payloads of its
+    /// oldest commands; see `DurableState.releasedSizes`. The node reads each of these commands when it applies it. For
+    /// such commands, it returns the action `replayed` instead of their outputs.
     package var readEntry: @Sendable (LogIndex) throws -> Entry? = { _ in nil }
 
     var healthState = HealthState()
@@ -57,7 +57,8 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     /// A snapshot from the leader that is being written to the disk, and the state that was decoded from it. Nil if
     /// there is none. During the write, the node applies no entries.
     var installing: (snapshot: Snapshot, state: Machine.Restored)?
-    /// The snapshot that the driver is encoding after the action `takeSnapshot`. Nil if there is none.
+    /// The snapshot that the node's owner is encoding, because the node has returned the action `takeSnapshot`. Nil if
+    /// there is none.
     var encoding: SnapshotMetadata?
     /// The total size of the payloads that the node has applied since its last snapshot, in bytes.
     var bytesSinceSnapshot = 0
@@ -192,7 +193,7 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
         )
     }
 
-    /// The time at which the driver must pass the event `timeout` to `handle`. It can change with every event.
+    /// The time at which the node's owner must pass the event `timeout` to `handle`. It can change with every event.
     package var deadline: Milliseconds {
         if self.isHalted { return .max }
         return min(
@@ -219,16 +220,17 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
         self.core.role == .leader ? self.core.matchIndex(of: peer) : nil
     }
 
-    /// The index of the last committed entry that a controller has stored, as far as this node knows. That controller's
-    /// log can never again end before this index, unless its disk is replaced by an older copy.
+    /// The index of the last committed entry that the controller `id` is known to have on its disk. Raft never removes
+    /// committed entries. So if that controller's log later ends before this index, its disk was replaced by an older
+    /// copy.
     package func lastCommitted(storedBy id: ServerID) -> LogIndex {
         min(id == self.server.id ? self.core.persistedIndex : self.matchIndex(of: id) ?? 0, self.core.commitIndex)
     }
 }
 
 extension Node {
-    /// Stops the node after an error, because its state in memory may be wrong. If `isRetryable` is true, the driver
-    /// can create a new node from the contents of the disk. Otherwise an operator must solve the problem first.
+    /// Stops the node after an error, because its state in memory may be wrong. If `isRetryable` is true, the node's
+    /// owner can create a new node from the contents of the disk. Otherwise an operator must solve the problem first.
     mutating func halt(_ reason: String, isRetryable: Bool = true) {
         guard !self.isHalted else { return }
         self.isHalted = true

@@ -8,7 +8,7 @@ package enum NodeEvent: Sendable {
     case received(Message, from: ServerID)
     /// The write with this number, and all writes before it, are on the disk.
     case written(WriteTicket)
-    /// The oldest unfinished `saveTermAndVote` is on the disk.
+    /// The node's term and vote are on the disk. This completes the oldest unfinished `saveTermAndVote` action.
     case voteSaved
     /// The connection to this peer was closed, and the peer's host refuses new connections. So the peer's process has
     /// probably ended.
@@ -59,9 +59,9 @@ package enum NodeAction<Output: Sendable>: Sendable {
     /// Write this change to the disk, after all earlier ones. Begin the next action without waiting for the write. When
     /// the write is finished, pass the event `written`.
     case write(LogWrite, WriteTicket)
-    /// Send a message to a peer. Messages may be lost, repeated or reordered, but must not be changed, except to
-    /// add missing data; see `Node.releaseMemory`. When an
-    /// `installSnapshot` message has been sent, or could not be sent, pass the event `snapshotTransferEnded`.
+    /// Send a message to a peer. Messages may be lost, repeated or reordered. Do not change the message, except to add
+    /// data that the node has left on the disk; see `Node.releaseMemory`. When an `installSnapshot` message has been
+    /// sent, or could not be sent, pass the event `snapshotTransferEnded`.
     case send(Message, to: ServerID)
     /// The replicated state machine has applied the command at `index`. If this node proposed the command and has been
     /// the leader since then, `tag` is the tag of the event `propose`. Otherwise `tag` is nil.
@@ -80,7 +80,8 @@ package enum NodeAction<Output: Sendable>: Sendable {
     /// The snapshot can contain the effect of commands that this node has not applied itself. The node never returns
     /// `applied` for them.
     case restored(LogIndex)
-    /// The node has applied the stored commands up to this index, and has dropped their outputs; see `Node.readEntry`.
+    /// The node has read the commands up to this index from the disk and applied them. It does not return their
+    /// outputs. See `Node.readEntry`.
     case replayed(LogIndex)
     /// Take a snapshot of the state. First copy `Node.machine`, before you pass another event to the node. Then encode
     /// the copy on any thread, and pass the event `snapshotEncoded`.
@@ -151,8 +152,8 @@ package struct NodeStatus: Hashable, Sendable {
 /// Why a node has stopped.
 package struct NodeHalt: Hashable, Sendable, CustomStringConvertible {
     package var reason: String
-    /// True if the driver can create a new node from the contents of the disk and try again. False if an operator must
-    /// solve the problem first.
+    /// True if the node's owner can create a new node from the contents of the disk and try again. False if an operator
+    /// must solve the problem first.
     package var isRetryable: Bool
 
     package init(_ reason: String, isRetryable: Bool = true) {
@@ -196,9 +197,9 @@ package struct NodeOptions: Sendable {
     /// The node takes a snapshot when it has applied this number of entries since the last snapshot. If the last
     /// snapshot was large, the node waits until the new entries have at least a quarter of that snapshot's size.
     package var snapshotThreshold: Int
-    /// Whether the node serves clients while it is the only voter. Set this to false on the controller that creates a
-    /// cluster of several controllers. If that controller lost its disk before its peers had the log, the peers would
-    /// create another cluster, which would lack the leases granted so far.
+    /// Whether the node serves clients while it is the only voter. Set this to false on the first controller of a
+    /// cluster that will have several, so that it grants no leases before its peers have the log. If this controller
+    /// lost its disk during that time, the peers would create a new cluster, and any granted leases would be lost.
     package var servesAlone = true
     /// The node also takes a snapshot when it has applied this many bytes of entries since the last snapshot. If the
     /// last snapshot was larger than this value, the size of that snapshot is the limit instead.
@@ -212,7 +213,7 @@ package struct NodeOptions: Sendable {
     /// number. `Node.releaseMemory` keeps a quarter of this size in memory.
     package var trailingBytes: Int
     /// The length of the periods in which the node measures its activity. After a period with few new entries, the node
-    /// takes a snapshot if that frees much memory.
+    /// takes a snapshot early, provided that the snapshot would free much memory.
     package var quietPeriod: Milliseconds = 4_000
     /// The time limit for a transfer of leadership. If the node has raised its election time-out above the configured
     /// value, it raises this limit by the same amount.

@@ -13,8 +13,8 @@ package struct NodeLog: Sendable {
     /// The index of the first entry, or `lastIndex + 1` if the log has no entries.
     package private(set) var firstIndex: LogIndex
     private var entries: Deque<Entry>
-    /// The original payload sizes of the oldest entries, which `releaseMemory` has processed. The commands among these
-    /// entries now have an empty payload.
+    /// The original payload sizes of the oldest entries, in bytes. `releaseMemory` has emptied the payloads of the
+    /// commands among these entries, so those payloads are now only on the disk.
     private var releasedSizes = Deque<Int>()
 
     /// The index of the last entry. If no entry follows the snapshot, this is the index of the snapshot.

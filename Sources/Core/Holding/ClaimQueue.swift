@@ -6,8 +6,8 @@ package import HoldfastUtilities
 package enum ClaimDemand: Sendable, Hashable {
     /// The priority of a contender that waits for permission to send a claim. Earlier cases are served first.
     package enum Rank: Int, Sendable, CaseIterable {
-        /// The lease was granted or freed while the contender waited. A grant expires unless the contender confirms it
-        /// soon.
+        /// The lease was granted to this contender, or became free, while the contender waited. This is the most urgent
+        /// case, because a grant expires unless the contender confirms it soon.
         case awaitedLease
         /// The contender is already in the lease's queue of candidates, and loses its place there unless it repeats its
         /// claim soon.
@@ -36,8 +36,8 @@ package struct ClaimQueue<Contender: Hashable & Sendable>: Sendable {
     private var waiting: [Contender: (ticket: Int, rank: ClaimDemand.Rank)] = [:]
     private var owners: [Int: Contender] = [:]
     /// One FIFO queue of tickets for each rank. A ticket is a number that a contender gets when it begins to wait. If
-    /// the contender stops waiting or changes its rank, its ticket stays in the queue, but is removed from `owners` and
-    /// later skipped.
+    /// the contender stops waiting or changes its rank, its ticket is removed only from `owners`. The ticket stays in
+    /// the queue, and is skipped when it reaches the front.
     private var tickets = ClaimDemand.Rank.allCases.map { _ in Deque<Int>() }
     private var lastTicket = 0
 

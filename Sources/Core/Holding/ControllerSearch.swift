@@ -50,7 +50,8 @@ package struct ControllerSearch: Sendable {
         case use(Dial)
         /// Use this connection for no new calls. `hasFailed` is false if the client only prefers another one.
         case stopUsing(Dial, hasFailed: Bool)
-        /// Release the connection or ignore the result of the dial. Calls in progress continue.
+        /// Release this connection, or ignore the result of this attempt if it is still connecting. Calls in progress
+        /// continue.
         case drop(Dial)
         /// Every address has failed. Report this to the callers that wait.
         case giveUp
@@ -85,8 +86,8 @@ package struct ControllerSearch: Sendable {
     /// progress.
     private var retryTimes: [String: Uptime?]?
     private var preferred: Dial?
-    /// Whether the current connection has failed before, and is in use only because no new handshake had finished. If
-    /// so, the next new connection replaces it.
+    /// Whether the current connection has failed earlier. The client uses such a connection only if no new handshake
+    /// has finished, and replaces it with the next new connection.
     private var hasCurrentFailed = false
     private var lastNumber = 0
     private var random: SeededGenerator
@@ -156,8 +157,9 @@ package struct ControllerSearch: Sendable {
             return (dial == self.current ? self.leave(dial) : []) + [.drop(dial)]
         case .leave(let dial):
             guard dial == self.current else { return [] }
-            // Drop all connections, because a spare connection through a load balancer can lead to the same failed
-            // controller. A new handshake succeeds only with a controller that answers.
+            // If the client connects through a load balancer, drop the spare connections too, because they can lead to
+            // the same failed controller. Opening a new connection avoids that controller, because a handshake succeeds
+            // only with a controller that answers.
             if self.isShared == true, self.replacements.take(now: now) {
                 return self.leave(dial) + [.drop(dial)] + self.dropConnections { _ in true }
             }
@@ -167,7 +169,8 @@ package struct ControllerSearch: Sendable {
             guard self.isShared == false, self.addresses.contains(address), let current = self.current,
                 current.address != address, !self.handshakes.contains(where: { $0.dial.address == address })
             else { return [] }
-            // A spare connection may be broken without any sign of it, so open a new one.
+            // Open a new connection to the preferred address even if there is a spare one. A spare connection may be
+            // broken without any sign of it.
             let dial = self.beginHandshake(address, now: now)
             self.preferred = dial
             return [.dial(dial)]
@@ -191,7 +194,8 @@ package struct ControllerSearch: Sendable {
         return [.stopUsing(dial, hasFailed: true)]
     }
 
-    /// Changes to a preferred connection. The previous one is the first choice if the new one fails.
+    /// Switches to the preferred connection `dial`. Keeps the previous connection as a spare, and tries it first if the
+    /// new one fails.
     private mutating func move(to dial: Dial) -> [Action] {
         guard let previous = self.current else { return [] }
         self.addresses = [previous.address] + self.addresses.filter { $0 != previous.address }
@@ -273,7 +277,8 @@ package struct ControllerSearch: Sendable {
         let all = self.handshakes.filter { $0.dial.address == address }
         guard all.count < Self.mostHandshakes else { return nil }
         guard let latest = all.last, !latest.isOutdated else { return earliest }
-        // A second handshake at the same address helps only if it can reach another controller.
+        // Allow another handshake at the same address only if it can reach a different controller, as it can through a
+        // load balancer (`isShared`).
         if self.isShared == true { return max(earliest, latest.start + Self.delay / 2) }
         let mayBeShared = self.isShared == nil && self.addresses.count == 1
         return mayBeShared && all.count == 1 ? max(earliest, latest.start + .seconds(2)) : nil

@@ -7,8 +7,9 @@ package func safeTime(ofGranted granted: Duration) -> Duration { granted * 0.99 
 
 /// The times at which a client claims and extends a lease.
 package struct HoldingTerms: Sendable, Hashable {
-    /// How long the candidacy of a standby lasts. A standby is a client that has found the same other holder twice in a
-    /// row; see `LeaseHolding`. The cluster shortens the candidacy when that holder's tenure ends.
+    /// How long a standby asks to stay in a lease's queue of candidates. A standby is a waiting client whose last two
+    /// claims have found the same other holder; see `LeaseHolding`. The cluster shortens this time when that holder
+    /// loses or releases the lease.
     package static let standbyDuration = Duration.seconds(60)
 
     /// The duration of every extension.
@@ -17,13 +18,14 @@ package struct HoldingTerms: Sendable, Hashable {
     /// lease is held. The duration is short, so that a client that is killed while it waits blocks the lease only
     /// briefly.
     package var claimDuration: Duration
-    /// The duration of a direct claim, which is a claim that does not join the lease's queue of candidates. A claim can
-    /// be applied after its sender has given up, and then blocks the lease for this long. If the program needs a longer
-    /// duration, the client extends the lease before the program uses it.
+    /// The lease duration that a direct claim requests. A direct claim is one that does not join the lease's queue of
+    /// candidates. The duration is limited, because the cluster can apply a claim after its sender has given up, and
+    /// the lease is then blocked for this long. If the program needs a longer duration, the client extends the lease
+    /// before the program uses it.
     package var longestClaim: Duration
-    /// Whether the client sends a direct claim, for the duration `longestClaim`, when the lease may be free. This
-    /// usually saves an extension, but a direct claim cannot have a priority. If this is false, all claims request
-    /// `claimDuration`, and the client extends the lease after the grant.
+    /// Whether the client sends a direct claim when the lease may be free. A direct claim requests `longestClaim` and
+    /// does not join the lease's queue of candidates. It usually saves one extension, but it cannot have a priority. If
+    /// this is false, all claims request `claimDuration`, and the client extends the lease after the grant.
     package var claimsDirectly = true
     /// Whether another client probably holds the lease. If so, the first claim already joins the lease's queue of
     /// candidates.
@@ -32,7 +34,8 @@ package struct HoldingTerms: Sendable, Hashable {
     /// revokes the lease, because another process may rely on it. The client only leaves the queue of candidates, and
     /// lets a granted lease expire.
     package var sharesInstance = false
-    /// If the lease cannot be extended, the program is asked to stop this long before the end of the safe time.
+    /// If the lease cannot be extended, the program is asked to stop this long before it can no longer rely on the
+    /// lease; see `safeTime(ofGranted:)`.
     package let grace: Duration
     /// The time from one extension to the next. The rest of `duration` is a reserve, in which the client can retry
     /// during an outage.
@@ -50,12 +53,12 @@ package struct HoldingTerms: Sendable, Hashable {
     /// expire while the cluster has no leader.
     package var longestRelease: Duration { self.duration + .seconds(60) }
 
-    /// A client that waits for another holder's lease switches controllers if its controller has been silent for this
-    /// long. So the client is connected again before that lease can expire.
+    /// How long a client that waits for another holder's lease tolerates silence from its controller. After this time,
+    /// the client switches controllers, so that it has a working connection before the other holder's lease can expire.
     package var longestSilence: Duration { max(self.duration / 3, .seconds(3)) }
 
-    /// How long the client waits for the answer to an extension before it also asks another controller. Four attempts
-    /// fit into the time until the program must stop.
+    /// How long the client waits for the answer to an extension before it also asks another controller. The interval is
+    /// chosen so that the client can make four attempts before the program must stop using the lease.
     var attemptInterval: Duration {
         let available = safeTime(ofGranted: self.duration) - self.grace - self.renewAfter
         return min(max(available / 4, .milliseconds(100)), .seconds(2))

@@ -110,12 +110,12 @@ package struct LeaseHolding: Sendable {
     /// The time between two attempts to claim or revoke the lease. It is also the shortest time between two requests to
     /// wait for the same event.
     private static let interval = Duration.seconds(1)
-    /// The time between the claims of a waiting client while the lease is pinned. The client must poll, because
-    /// controllers do not report that a pinned lease has run out of time, or that removing the pin has made a hand-over
-    /// possible.
+    /// The time between the claims of a waiting client while the lease is pinned, which keeps it from expiring. The
+    /// client must poll, because controllers do not report two events: that a pinned lease has run out of time, and
+    /// that removing the pin has made a hand-over possible.
     private static let pinnedInterval = Duration.seconds(5)
-    /// How long after the grant the client asks a controller to report a forced revoke. If the program releases the
-    /// lease earlier, this request is saved.
+    /// How long after the grant the client begins to watch the lease, in order to learn of a forced revoke. The delay
+    /// saves the watch request if the program holds the lease only for a moment.
     private static let watchDelay = Duration.milliseconds(100)
     /// How long a client that does not wait for other holders tries to reach the cluster.
     private static let answerTimeout = Duration.seconds(5)
@@ -139,10 +139,10 @@ package struct LeaseHolding: Sendable {
     private var attempts = 0
     /// Whether the latest attempt has failed or has no answer yet.
     private var lacksAnswer = false
-    /// Describes the latest attempt. `isRefused` is true if a busy controller has rejected the attempt. `isRetry` is
-    /// true if the previous attempt had no answer, or failed for another reason than a busy controller.
+    /// Describes the latest attempt. `isRefused` is true if a busy controller has rejected it. `isRetry` is true if the
+    /// attempt before it got no answer or failed. A rejection by a busy controller does not count as such a failure.
     private var lastAttempt = (sent: Uptime.zero, isRefused: false, isRetry: false)
-    /// Whether a claim is due, but `mayClaim` was false.
+    /// Whether it is time to send a claim, but the client's `ClaimQueue` has not allowed it yet (see `mayClaim`).
     private var waitsForTurn = false
     /// Until this time, an unanswered or failed claim is repeated even if `mayClaim` is false, so that the client
     /// quickly finds a working controller.
@@ -157,15 +157,17 @@ package struct LeaseHolding: Sendable {
     private var isCandidate = false
     /// The fencing token of the other holder, and how many claims in a row have returned `held` with this token.
     private var otherTenure: (token: UInt64, answers: Int)?
-    /// Whether the cluster has accepted a `standby` request for the tenure in `otherTenure`.
+    /// Whether this client is a standby: the cluster has accepted it as a long-term candidate for as long as the holder
+    /// in `otherTenure` has the lease.
     private var isStandby = false
     /// Whether the lease may be free or already belong to this client. If so, the client can claim it without joining
     /// the queue of candidates.
     private var mayBeAvailable: Bool
-    /// The number of the attempt whose direct claim (see `HoldingTerms.longestClaim`) has an unknown outcome. The
-    /// client must resolve this claim before its final revoke, or the claim could take the lease again afterwards.
+    /// The number of the attempt that has sent a direct claim (see `HoldingTerms.longestClaim`) whose outcome is still
+    /// unknown. Before its final revoke, the client must make sure with a `resolve` request that the claim cannot be
+    /// applied later. Otherwise the claim could take the lease again after the revoke.
     private var unresolvedClaim: Int?
-    /// Whether an answer has reported a grant, and no revoke has been answered since.
+    /// Whether the cluster has reported that it granted the lease to this client, and has not answered a revoke since.
     private var hasUnrevokedGrant = false
     /// The attempt number of the last revoke that was sent while a claim had an unknown outcome. That claim may be
     /// applied after the revoke. So the success of this revoke, or of an earlier one, does not prove that the lease is
@@ -235,8 +237,8 @@ package struct LeaseHolding: Sendable {
             } else if self.isStandby, !self.lacksAnswer, let sent = self.lastWait?.sent,
                 now < sent + Self.answerTimeout * 2
             {
-                // The wait has failed long before its time limit. Send a claim soon, because its answer shows the cause
-                // and whether the tenure has ended.
+                // The request to wait for a change of the lease has failed long before its time limit. Send a claim
+                // soon. Its answer shows why the request failed, and whether the other holder still has the lease.
                 self.nextAttempt = min(self.nextAttempt, now + Self.interval)
             }
         }
@@ -264,16 +266,17 @@ package struct LeaseHolding: Sendable {
         return self.mayClaim
     }
 
-    /// Whether the latest attempt suggests that its controller has failed. The client must not leave a controller that
-    /// is only busy, because moving all its leases and waits would add to the load.
+    /// Whether the latest attempt suggests that its controller has failed, so that the client should switch to another
+    /// one. A controller that is only busy does not count as failed, because moving all of the client's leases and
+    /// watches to another controller would add to the load.
     private func suspectsController(now: Uptime) -> Bool {
         guard self.lacksAnswer else { return false }
         // A recent result for any lease shows that the controller works. Count only results from the second half of the
         // time since the attempt was sent, because the controller may have frozen after an earlier result.
         let deliversResults = now - self.lastResult < (now - self.lastAttempt.sent) / 2
         let isHolder = self.phase != .claiming
-        // A holder leaves a controller after repeated rejections, because it has little time and the other controllers
-        // may not be overloaded.
+        // If a busy controller keeps rejecting requests, switch only if this client holds the lease. A holder has
+        // little time before its lease expires, and the other controllers may not be overloaded.
         if self.lastAttempt.isRefused { return isHolder && self.backoff.failures > 1 && !deliversResults }
         return !deliversResults || isHolder && self.lastAttempt.isRetry
     }
@@ -288,8 +291,9 @@ package struct LeaseHolding: Sendable {
             self.unresolvedClaim = self.attempts + 1
             self.effectiveClaims += 1
         case .claiming:
-            // If grants keep expiring before the client can extend them, the cluster is too slow for short claims, so
-            // request more time. Do not send a `standby` request then, because it leads only to a short grant.
+            // If the lease has expired three times before the client could extend it, the cluster is too slow for short
+            // claims. The client then claims a longer duration. It also sends no `standby` request, because a standby
+            // gets the lease only for a short time.
             let isTooSlow = self.expiredGrants >= 3
             if let tenure = self.otherTenure, tenure.answers >= 2, self.isCandidate, !isTooSlow {
                 (request, mayWait) = (.standby(token: tenure.token), true)
@@ -297,8 +301,9 @@ package struct LeaseHolding: Sendable {
                 break
             }
             let duration = isTooSlow ? self.terms.longestClaim : self.terms.claimDuration
-            // A claim can have a priority only if it joins the queue of candidates. So even a client that does not wait
-            // may join the queue. If the lease is held, that client leaves the queue again.
+            // Join the lease's queue of candidates if the client waits for the lease, or if it does not claim directly.
+            // The second case exists because only a candidate's claim can have a priority. A client that does not wait
+            // leaves the queue again if the lease is held.
             request = .claim(duration, asCandidate: self.waiting != .zero || !self.terms.claimsDirectly)
             self.effectiveClaims += 1
             if duration >= self.terms.longestClaim { self.mayHaveLongGrant = true }
@@ -313,8 +318,9 @@ package struct LeaseHolding: Sendable {
             guard let tenure = self.otherTenure else { return nil }
             request = self.unresolvedClaim.map { .resolve(attempt: $0) } ?? .withdraw(token: tenure.token)
         case .releasing:
-            // Normally, resolve a claim with an unknown outcome before the revoke. But if the lease was granted, revoke
-            // first, because an overloaded cluster may reject the resolve, and the lease would stay held.
+            // If a claim has an unknown outcome, normally send a `resolve` first, so that the claim cannot be applied
+            // after the revoke. But if the lease is known to be granted, send the revoke first. An overloaded cluster
+            // may reject the `resolve`, and the lease would then stay held.
             request = self.hasUnrevokedGrant ? .revoke : self.unresolvedClaim.map { .resolve(attempt: $0) } ?? .revoke
             if request == .revoke, self.unresolvedClaim != nil { self.lastEarlyRevoke = self.attempts + 1 }
         case .ended: return nil
@@ -397,7 +403,8 @@ package struct LeaseHolding: Sendable {
         case (.releasing, .revoke) where attempt.number > self.lastEarlyRevoke: return self.end(isFree: true)
         case (.releasing, .withdraw): return self.end(isFree: true)
         case (.releasing, _) where attempt.number == self.attempts:
-            // The revoke was delayed until the answer to this earlier attempt arrived. Send the next request now.
+            // The client is releasing the lease, and was waiting for this answer before it sends the revoke. Send the
+            // next request now.
             (self.nextAttempt, self.lacksAnswer) = (now, false)
             return []
         default: return []
@@ -416,8 +423,8 @@ package struct LeaseHolding: Sendable {
             return [.lose(reason: reason)] + self.end(isFree: true)
         case (.held(_, let token, let isPinned), _): self.foundOtherHolder(token, isPinned: isPinned, attempt, now: now)
         case (_, .claiming) where attempt.request.isStandby:
-            // The other holder's tenure has ended, so the cluster shortens this client's long candidacy. Claim again
-            // now.
+            // The `standby` request has shown that the other holder no longer has the lease. The cluster then shortens
+            // this client's time in the queue of candidates, so claim again now.
             self.forgetOtherTenure()
             self.nextAttempt = now
         default:
@@ -442,8 +449,9 @@ package struct LeaseHolding: Sendable {
             }
     }
 
-    /// Forgets the other holder, so that the client sends short claims again. A former standby also stops counting as a
-    /// candidate, so that it waits for no event until a claim has returned the new holder.
+    /// Forgets the other holder, so that the client sends short claims again. If the client was a standby (a long-term
+    /// candidate), it also stops counting as a candidate. It then does not watch the lease until the answer to a claim
+    /// has named the new holder.
     private mutating func forgetOtherTenure() {
         if self.isStandby { self.isCandidate = false }
         (self.otherTenure, self.isStandby) = (nil, false)
@@ -469,7 +477,8 @@ package struct LeaseHolding: Sendable {
             (self.phase, self.heldSince) = (.holding(token: token), now)
         }
         self.safeUntil = max(self.safeUntil, safeUntil)
-        // An overloaded cluster grants more time than requested, so that holders extend their leases less often.
+        // Schedule the next extension in proportion to the time that was actually granted. An overloaded cluster grants
+        // more time than requested, so that holders extend their leases less often.
         self.nextAttempt = attempt.sent + self.terms.renewAfter * (remaining / self.terms.duration)
         return [.hold(token: token, safeUntil: self.safeUntil, sessionVersion: self.sessionVersion)]
     }
@@ -498,8 +507,8 @@ package struct LeaseHolding: Sendable {
     /// When the client stops waiting for the lease, or stops trying to revoke it.
     private var timeLimit: Uptime? {
         switch self.phase {
-        // If other processes share the holder name and instance, this client cannot revoke a lease that is granted
-        // after it has given up. So it waits longer for the answer to its claim.
+        // Wait longer for the answer to a claim if other processes share this client's holder name and instance. Such a
+        // client never revokes the lease, so it could not undo a grant that arrives after it has given up.
         case .claiming where self.terms.sharesInstance && self.unresolvedClaim == self.attempts:
             self.waiting.map { self.start + $0 + Self.answerTimeout }
         case .claiming where self.isHeldByOther: self.waiting.map { self.start + $0 }

@@ -32,12 +32,13 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         package let timeout: Duration
         package let number: Int
         let sent: Uptime
-        /// The latest extension of the session when the attempt was sent.
+        /// The result of the latest extension of the session, as it was when this attempt was sent.
         let session: Extension
     }
 
-    /// The result of a claim or an extension of the session itself: until when the session is safe, and its version.
-    /// The version increases whenever the session loses a lease that the holder has not revoked.
+    /// The result of a claim or an extension of the session itself. It contains the time until which the client can
+    /// rely on the session, and the session's version. The version increases whenever the session loses a lease that
+    /// the holder has not revoked.
     package struct Extension: Sendable {
         let safeUntil: Uptime
         let version: UInt64
@@ -103,8 +104,8 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
 
     private enum Activity: Equatable {
         case idle
-        /// The lease waits in a queue to send a request. Elements of that queue with another `number` are outdated, and
-        /// are skipped.
+        /// The lease waits in a queue to send a request. `number` identifies its element in that queue. Older elements
+        /// for the same lease have another number, and are skipped.
         case queued(number: Int)
         case inFlight(number: Int)
         case waiting(number: Int, since: Uptime)
@@ -152,8 +153,8 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
     private var queues = Array(repeating: Queue(), count: 4)
     private var timers = TimerHeap<Timer>()
     private var lastNumber = 0
-    /// The time-out of an attempt. It is short at first, so that the client soon leaves a frozen controller. It grows
-    /// while the whole cluster is slow.
+    /// The time-out of an attempt. It is short at first, so that the client soon switches away from a controller that
+    /// does not answer. It grows while the whole cluster is slow.
     private var timeout = Duration.seconds(2)
     private var actions: [Action] = []
 
@@ -293,8 +294,9 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         self.queueNextRequest(key)
     }
 
-    /// Extends the `safeUntil` of each lease to that of the session. If the session's version has increased, the
-    /// session has lost some lease. In that case, the cluster must first confirm that the session still holds each one.
+    /// Passes an extension of the session on to its leases, by extending the `safeUntil` of each one. If the session's
+    /// version has increased, the session has lost some lease, but the client cannot tell which. The client then asks
+    /// the cluster to confirm each lease before it extends that lease's `safeUntil`.
     private mutating func extendLeases(with session: Extension) {
         self.session = session
         var unconfirmed: [(key: Key, token: UInt64)] = []
@@ -326,11 +328,12 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         case (.resolve, _): self.entries[key]?.needsResolve = false
         case (.revoke, _): self.entries[key]?.effectiveClaims = 0
         case (.confirm(let token), .granted):
-            // The session still holds the lease, so it also held the lease when the session was last extended before
-            // this attempt. So that extension applies to the lease.
+            // The cluster has confirmed that the session still holds the lease. So the lease can use the time limit
+            // from `attempt.session`, the last extension of the session before this request was sent.
             self.hold(key, token: token, attempt.session)
-        // An operator or a candidate has requested the lease. Do not ask again now, but only after the next extension
-        // of the session. That check is still needed, because a forced revoke can follow.
+        // An operator or a candidate has requested the lease, so report that to the program. Send the next `confirm`
+        // request only after the next extension of the session. That request is still needed, because a forced revoke
+        // can end the lease early.
         case (.confirm, .revoking): return self.actions.append(.reportRevoking(key))
         case (.confirm, _):
             self.entries[key] = nil
@@ -376,8 +379,8 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
         self.queues[index].inFlight -= 1
         self.timeout = min(max((now - attempt.sent) * 2, .seconds(2)), .seconds(10))
         guard case .failed(_, let retryAfter, _) = answer else { return self.queues[index].backoff.reset() }
-        // Pause the queue once for attempts that were in flight together: ignore the failure of an attempt that was
-        // sent before the latest pause ended.
+        // Pause the queue after a failure, but only once for attempts that were in flight together. To do so, ignore
+        // the failure of an attempt that was sent before the latest pause ended.
         guard attempt.sent >= self.queues[index].pausedUntil else { return }
         let pause = self.queues[index].backoff.next(random: Double(self.random.next() % 1_000) / 1_000)
         self.queues[index].pausedUntil = now + max(pause, retryAfter ?? .zero)

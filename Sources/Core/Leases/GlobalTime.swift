@@ -11,8 +11,8 @@ package struct GlobalTime: Hashable, Comparable, Sendable {
 
     package static let zero = GlobalTime(milliseconds: 0)
     /// The global time at which simulations and clusters with fault injection begin: 50 days, which is more than 2³²
-    /// milliseconds. A new replica has the time 0 until it applies an entry, so it begins many days behind. This tests
-    /// what happens when a replica joins an old cluster.
+    /// milliseconds. Starting this late tests what happens when a controller joins an old cluster. A new controller's
+    /// global time is 0 until it applies an entry, so it begins many days behind the others.
     package static let startOfTests = GlobalTime(milliseconds: 50 * 86_400_000)
     package static let distantFuture = GlobalTime(milliseconds: .max)
 

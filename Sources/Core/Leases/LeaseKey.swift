@@ -50,9 +50,9 @@ extension LeaseKey {
         (namespace.map(self.namespace.hasSameBytes) ?? true) && (model.map(self.model.hasSameBytes) ?? true)
     }
 
-    /// Whether this lease belongs to the controllers themselves. Claims and extensions of such a lease are critical, so
-    /// they are the last ones to be rejected during an overload. Its extensions never get more than the requested
-    /// duration.
+    /// Whether this lease belongs to the controllers themselves. Claims and extensions of such a lease are the last
+    /// ones to be rejected during an overload. Unlike other leases, such a lease is never extended for longer than
+    /// requested.
     package var isSingularController: Bool { self.namespace.hasSameBytes(as: LeaseNamespace.singularController) }
 
     /// Whether this lease is a session; see `LeaseNamespace.session`.
@@ -83,7 +83,7 @@ extension LeaseKey {
 package enum LeaseNamespace {
     /// The namespace of the leases that belong to the controllers themselves.
     package static let singularController = "singular-controller"
-    /// The namespace of the leases that Juju's units claim.
+    /// The namespace of the leases that the units (instances) of a Juju application claim to become its leader.
     package static let applicationLeadership = "application-leadership"
     /// The namespace of sessions. With a session, a client can hold many leases and extend only one.
     ///

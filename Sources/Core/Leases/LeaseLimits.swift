@@ -45,9 +45,9 @@ package enum LeaseLimits {
     package static let candidatesPerLease = 1_000
     /// The maximum number of candidates for all leases together.
     package static let candidates = 200_000
-    /// The longest time that a standby keeps its candidacy after the current holder's tenure has ended, in
-    /// milliseconds. So a standby that was killed blocks the lease only briefly. `LeaseCommand.candidate` explains
-    /// standbys.
+    /// The longest time that a standby stays a candidate after the current holder has lost or released the lease, in
+    /// milliseconds. A standby is a long-term candidate; see `LeaseCommand.candidate`. With this limit, a standby that
+    /// was killed blocks the lease only briefly.
     package static let standbyGrantMilliseconds: UInt64 = 4_000
     /// The highest priority of a candidate.
     package static let highestPriority: UInt8 = 100

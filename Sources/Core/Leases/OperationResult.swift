@@ -5,15 +5,15 @@ package struct Grant: Hashable, Sendable {
     package var token: FencingToken
     /// The rest of the granted time, in milliseconds of global time.
     package var remainingMilliseconds: UInt64
-    /// Lets a client detect that a lease in its session was taken away. The version of a session increases each time
-    /// that the holder loses one of the session's leases without giving it up. The value is 0 if this lease neither is
-    /// a session nor belongs to one.
+    /// The version of the session that this lease is or belongs to, or 0 if there is no such session. The version
+    /// increases each time that the holder loses one of the session's leases without giving it up. So a client can use
+    /// it to detect that a lease was taken away.
     ///
-    /// If extending the session returns the same version as the earlier claim of a lease in that session, the holder
-    /// still has this lease.
+    /// For example, a client claims a lease in its session and later extends the session. If both results have the same
+    /// version, the client still has the lease.
     package var sessionVersion: UInt64
-    /// Whether a pin keeps the lease from expiring. This is set only in the result `held`, and only if that result
-    /// comes from applying a log entry.
+    /// Whether a pin keeps the lease from expiring. This can be true only in the result `held`. It is always false if a
+    /// controller has produced that result without applying a log entry.
     package var isPinned = false
 
     package init(holder: Holder, token: FencingToken, remainingMilliseconds: UInt64, sessionVersion: UInt64 = 0) {

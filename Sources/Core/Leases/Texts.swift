@@ -107,7 +107,8 @@ extension Hashable {
     var indexHash: UInt64 { UInt64(truncatingIfNeeded: self.hashValue) }
 }
 
-/// Finds a text in other texts, with one step for each of their bytes. Uses "shift-and" (Baeza-Yates and Gonnet, 1992).
+/// Searches other texts for one fixed text, with one step for each byte that it reads. Uses the "shift-and" algorithm
+/// (Baeza-Yates and Gonnet, 1992).
 struct TextSearch {
     /// For each byte value, a mask with one bit for each position at which that value occurs in the search text.
     private var positions = [UInt64](repeating: 0, count: 256)

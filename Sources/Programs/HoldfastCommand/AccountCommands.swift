@@ -122,9 +122,9 @@ struct NewTokenOptions: ParsableArguments {
         var new = configuration
         new.account = String(name.prefix { $0 != ":" })
         if let saved, isRotation || saved.token == new.token {
-            // Keep the controller addresses and the CA certificate of the existing file where needed. The client that
-            // uses the file may reach the cluster by another route than this command does, for example through a load
-            // balancer.
+            // Prefer the controller addresses and the CA certificate in the existing file to those of this command. The
+            // client that uses the file may reach the cluster by another route, for example through a load balancer.
+            // The conditions below decide which of the existing values are kept.
             let bothTrustCluster = saved.trustsOnlyCluster && new.trustsOnlyCluster
             if isRotation || !bothTrustCluster { new.caCertificate = saved.caCertificate }
             if isRotation {

@@ -190,8 +190,9 @@ struct RotateAuthority: ClusterCommand {
         let shown = try await callAll("Show")
         let states: [ControllerCertificates] = try shown.map { try $0.decoded() }
         let next = Set(states.map { $0.nextAuthority })
-        // Continue a rotation only if this client's configuration already trusts the new authority, which shows that
-        // this client has added it. An attacker with a stolen account token could have added another authority.
+        // Continue a rotation that has already begun only if this client has begun it. In that case, the client's
+        // configuration already trusts the new certificate authority. Without this check, the client could continue
+        // with an authority that an attacker has added with a stolen account token.
         let isPrepared = next.count == 1 && next != [nil] && states[0].trusted == trusted
         guard self.finish else {
             return isPrepared ? shown : try await callAll("TrustAuthority", first.certificates("NewAuthority"))

@@ -6,7 +6,7 @@ import HoldfastClient
 import HoldfastCommandLineSupport
 import HoldfastJSON
 
-/// Selects the controller whose engine executes a command.
+/// Selects the controller to which a command for its worker engine is sent.
 struct ControllerAddress: EngineAddress {
     typealias Unit = ControllerUnit
 

@@ -143,8 +143,9 @@ struct SlotsOption: ParsableArguments {
     @Option(help: "How many holders the lease can have at once, from 1 to 64. Use the same number in all commands.")
     var slots = 1
 
-    /// For a lease with several slots, returns the slot that `holder` holds. If `holder` holds none, returns the first
-    /// slot, so that the caller's operation fails with the usual result for a lease that is not held.
+    /// Returns the slot that `holder` holds, if the lease has several slots so that several holders can share it. If
+    /// `holder` holds none, returns the first slot. The caller's operation then fails with the usual result for a lease
+    /// that is not held.
     func lease(_ lease: Lease, holder: String?, instance: String?, _ client: LeaseClient) async throws -> Lease {
         guard self.slots != 1 else { return lease }
         guard let holder else { throw LeaseClientError(.notValid, "--slots requires --holder") }

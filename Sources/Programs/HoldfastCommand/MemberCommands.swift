@@ -99,7 +99,8 @@ struct TransferCommand: ClusterCommand {
         return isDone ? ExitStatus.success : ExitStatus.failure
     }
 
-    /// Returns the leader after the last attempt, and whether it is the requested one.
+    /// Asks the leader to transfer its leadership, and repeats the request until it succeeds or times out. Returns the
+    /// leader at the end, and whether the transfer has succeeded.
     private func transfer(with client: LeaseClient) async throws -> (leader: UInt64?, isDone: Bool) {
         var leader = try await client.waitForLeader()
         var id: UInt64?
@@ -176,14 +177,16 @@ struct CanStop: ClusterCommand {
                 do { _ = try await client.connection() } catch let error as LeaseClientError where error.isTransient {}
             }
             if let conflict = statuses.clusterConflict { throw CommandError(conflict) }
-            // The controllers of a new cluster join one by one, so some of the configured controllers may not be
-            // members yet.
+            // Find out whether some controllers in the client's configuration are not members yet. This happens in a
+            // new cluster, whose controllers join one by one.
             let missing = statuses.missingFounders(of: client.configuration.controllers)
-            // Look the name up each time, because a controller gets a new id when it replaces its disk.
+            // Look up the controller's id by its name in each round, because a controller gets a new id when its disk
+            // is replaced.
             let canLookUp = missing == nil && statuses.contains(where: \.isReachable)
             let id = try UInt64(self.controller) ?? (canLookUp ? statuses.member(self.controller).id : nil)
             let check = missing.map(StopCheck.notYet) ?? StopCheck(stopping: id ?? 0, in: statuses)
-            // `appliedIndex` is set only for a controller that has answered this client directly.
+            // Find out whether a controller is reported as reachable although it has not answered this client directly.
+            // Only a direct answer sets `appliedIndex`.
             let isIndirect = statuses.contains { $0.isReachable && $0.appliedIndex == nil }
             if period.isComplete(after: check, isIndirect: isIndirect, requested: start, now: .sinceBoot()) {
                 return (ExitStatus.success, id, nil)

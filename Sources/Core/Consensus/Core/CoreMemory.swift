@@ -24,8 +24,8 @@ struct CoreHandle: ~Copyable {
         }
         // Set the seed first, because `raft_set_election_timeout` already chooses a random timeout.
         raft_seed(core, options.seed)
-        // Remove libraft's tracer. Even if it prints nothing, it formats messages in buffers that all Raft servers of
-        // the process share. Several threads could then write to the same buffer.
+        // Remove libraft's tracer, which is its debug logger. Even if the tracer prints nothing, it formats messages in
+        // buffers that all Raft servers of the process share. Several threads could then write to the same buffer.
         core.pointee.tracer = nil
         raft_set_election_timeout(core, UInt32(clamping: options.electionTimeout))
         raft_set_heartbeat_timeout(core, UInt32(clamping: options.heartbeatInterval))
@@ -81,12 +81,13 @@ struct CoreHandle: ~Copyable {
         }
     }
 
-    /// Makes the election timer fire later, but no later than if it were restarted now.
+    /// Delays the election timer by `delay`. The timer never fires later than it would if it were restarted at `now`.
     func delayElectionTimer(by delay: Milliseconds, now: Milliseconds) {
         self.core.pointee.election_timer_start = min(self.core.pointee.election_timer_start + delay, now)
     }
 
-    /// Makes the next `timeout` start an election, which also restarts the timer.
+    /// Marks the election timer as expired, so that the next `timeout` event starts an election. Starting the election
+    /// restarts the timer.
     func expireElectionTimer() {
         if self.role == .follower { self.core.pointee.follower_state.randomized_election_timeout = 0 }
         if self.role == .candidate { self.core.pointee.candidate_state.randomized_election_timeout = 0 }

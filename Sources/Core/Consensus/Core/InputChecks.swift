@@ -75,8 +75,9 @@ extension RaftCore {
         }
     }
 
-    /// Whether this cluster's log could contain `configuration` at `index`. Only entry 1 can have the `lastID` 0, and
-    /// it must equal this controller's entry 1.
+    /// Whether this cluster's log could contain `configuration` at `index`. The initial configuration, at index 1, must
+    /// have the `lastID` 0 and must match the one that this controller has stored. Every later configuration must have
+    /// a `lastID` above 0.
     private func isPlausible(_ configuration: ClusterConfiguration, at index: LogIndex) -> Bool {
         guard (try? configuration.validate()) != nil, (configuration.lastID == 0) == (index == 1) else { return false }
         return index > 1 || self.configurations.items.allSatisfy { $0.index != 1 || $0.configuration == configuration }

@@ -68,8 +68,9 @@ package struct LibraftWorkarounds: OptionSet, Hashable, Sendable {
     /// Before a follower appends a configuration, tells libraft that the previous configuration is committed.
     ///
     /// libraft stores only two configurations: the newest one, and the last one that it has seen committed. If a later
-    /// leader removes the newest one, libraft returns to the other, which could be two changes old. Majorities of
-    /// configurations that are two changes apart can have no controller in common.
+    /// leader removes the newest one from the log, libraft returns to the committed one, which could be two changes
+    /// old. That is unsafe, because two configurations that are two changes apart can have majorities with no
+    /// controller in common.
     package static let settlePrevious = LibraftWorkarounds(rawValue: 1 << 10)
     /// A leader changes the members only after it has committed an entry of its own term.
     ///
@@ -155,8 +156,8 @@ extension RaftCore {
         if self.isOn(.compactedPrefix), message.term >= self.term, message.previousIndex < snapshot {
             self.workaroundCounts.count(.compactedPrefix)
             let covered = min(message.entries.count, Int(snapshot - message.previousIndex))
-            // The last entry that is part of the snapshot is committed. So a leader that has a different entry with
-            // this index violates the protocol.
+            // Check that the leader's message agrees with the last entry in this controller's snapshot. That entry is
+            // committed, so a leader that sends a different entry for the same index violates the protocol.
             if message.previousIndex + LogIndex(covered) == snapshot,
                 message.entries[covered - 1].term != self.tracked.snapshotTerm
             {

@@ -90,7 +90,8 @@ extension RaftCore {
             throw reject("after entry \(self.tracked.persisted), in a log that ends at \(self.lastIndex)")
         }
         guard self.tracked.pendingInstall == nil else { throw reject("while a snapshot was being installed") }
-        // libraft assumes that a candidate has no unfinished writes. It would return a fatal error for this event.
+        // Reject this event on a candidate. libraft assumes that a candidate has no unfinished writes, and would return
+        // a fatal error.
         guard self.role != .candidate else { throw reject("by a candidate") }
         var event = raft_event()
         event.type = RAFT_PERSISTED_ENTRIES

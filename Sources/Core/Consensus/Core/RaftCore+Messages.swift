@@ -50,8 +50,9 @@ extension RaftCore {
         from sender: ServerID
     ) throws(RaftCoreError) -> RaftCoreUpdate {
         let activity = "receiving a snapshot from controller \(sender)"
-        // If another snapshot is already being installed, libraft ignores this one. It then does not free the memory of
-        // this message, unless the message has an older term. See `LibraftWorkarounds.doubleInstall`.
+        // Find out whether libraft will leak the memory that is allocated below. While it installs another snapshot,
+        // libraft ignores this message. It frees the memory of an ignored message only if the message has an older
+        // term. See `LibraftWorkarounds.doubleInstall`.
         let isLeaked = self.tracked.pendingInstall != nil && message.term >= self.term
         let committed = self.commitIndex
         // libraft never reads the data of a snapshot, so pass a single byte instead.
@@ -145,8 +146,8 @@ extension RaftCoreUpdate.Outgoing {
     /// This reads the id of the receiver, but not its address. The address in the message can point to memory that has
     /// already been freed.
     init?(_ outgoing: raft_message) {
-        // Drop messages without a receiver. After `CoreHandle.forgetLeader`, libraft addresses its acknowledgement of a
-        // finished write to the id 0.
+        // Drop messages without a receiver, which have the id 0. libraft creates such a message when a follower
+        // acknowledges a finished write after `CoreHandle.forgetLeader` has cleared its leader.
         guard outgoing.server_id != 0 else { return nil }
         self.to = ServerID(outgoing.server_id)
         switch outgoing.type {

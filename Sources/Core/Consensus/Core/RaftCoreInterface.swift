@@ -16,9 +16,9 @@ package enum RaftCoreEvent: Sendable {
     case persistedEntries(LogIndex)
     /// The leader's snapshot from `RaftCoreUpdate.installSnapshot` is on this server's disk and has replaced the log.
     case persistedSnapshot(LogIndex)
-    /// This server has taken a snapshot of its own state. `RaftCore` then removes old entries from its log. Of the
-    /// entries that are part of the snapshot, it keeps only the newest: `trailing` entries, or
-    /// `RaftCoreOptions.snapshotTrailing` if that is less.
+    /// This server has taken a snapshot of its own state. `RaftCore` then removes the log entries that the snapshot
+    /// covers, except for the newest `trailing` ones. It never keeps more than `RaftCoreOptions.snapshotTrailing` of
+    /// these entries.
     ///
     /// The snapshot's index must be at least 2, and larger than the index of the previous snapshot. All entries up to
     /// it must be applied and on this server's disk.

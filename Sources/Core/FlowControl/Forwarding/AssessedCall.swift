@@ -18,15 +18,16 @@ package struct AssessedCall: Sendable {
         self.assessments = call.operations.isEmpty ? [Assessment(nil)] : call.operations.map { Assessment($0) }
     }
 
-    /// - Parameter isCaughtUp: see `Node.isCaughtUp`. A replica that has not caught up leaves it to the leader to deny
-    ///   claims.
+    /// - Parameter isCaughtUp: whether this controller's copy of the lease state is recent; see `Node.isCaughtUp`. If
+    ///   it is not, this controller denies no claims itself, and forwards all of them to the leader.
     package init(_ call: LeaseCall, by state: borrowing LeaseState, appliedIndex: UInt64, isCaughtUp: Bool = true) {
         self.call = call
         self.assessments = call.operations.isEmpty ? [Assessment(nil)] : call.operations.map { state.assess($0) }
         self.appliedIndex = appliedIndex
         guard isCaughtUp else { return }
-        // Skip claims whose time limit (`notAfter`) was chosen by the client. Such a claim may be a retry whose earlier
-        // attempt is still in the log, so only the leader can deny it.
+        // Find the claims that this controller can deny itself, because another client holds the lease. Skip claims
+        // whose time limit (`notAfter`) was chosen by the client. Such a claim may be a retry whose earlier attempt is
+        // still in the Raft log, so only the leader can deny it.
         for (position, operation) in call.operations.enumerated() where operation.notAfter == .zero {
             guard case .claim(let key, let holder, _) = operation.command,
                 let lease = state.lease(key), lease.remainingMilliseconds > 0, !lease.isRevoking,

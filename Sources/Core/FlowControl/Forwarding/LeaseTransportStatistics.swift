@@ -54,7 +54,8 @@ package struct LeaseTransportStatistics: Sendable, Hashable {
     package var sentOperations: UInt64 = 0
     /// How often this controller asked a leader about a request whose response was late.
     package var questions: UInt64 = 0
-    /// How often this controller has reconnected to other controllers since the worker `peer-links` started.
+    /// How often this controller has reconnected to other controllers. The count begins when `peer-links`, the worker
+    /// that manages these connections, starts.
     package var reconnects: UInt64 = 0
     /// Responses that were ignored, because this controller was not waiting for them. For example, they arrived too
     /// late.

@@ -1,11 +1,12 @@
 import HoldfastLeases
 import HoldfastUtilities
 
-/// A call in the `Outbox`, with the progress of each operation.
+/// A client's call that waits in the `Outbox` for the leader's answers, with the progress of each of its operations.
 struct OpenCall: Sendable {
     enum Phase: Hashable {
         case waiting
-        /// `isLocal` is true if the operation went to this controller's own queue.
+        /// The operation was sent to the leader. `isLocal` is true if this controller was the leader itself, so that
+        /// the operation went to its own queue.
         case sent(isLocal: Bool)
         /// The operation is sent again after a delay.
         case paused
@@ -14,8 +15,8 @@ struct OpenCall: Sendable {
 
     struct Entry {
         let assessment: Assessment
-        /// The outbox never changes a `notAfter` that the client has chosen, because the client may have sent the
-        /// operation before.
+        /// Whether the client has chosen the operation's time limit (`notAfter`). The outbox never changes such a
+        /// limit, because the client may have sent the operation before with the same limit.
         let hasClientNotAfter: Bool
         var phase = Phase.waiting
         var attempts = 0
@@ -105,9 +106,9 @@ struct OpenCall: Sendable {
 /// Identifies one attempt of one operation with a single number.
 struct Ticket: Hashable {
     static let positions = 1 << 10
-    /// Attempts are counted modulo this number, so the answer to an old attempt can be mistaken for the answer to the
-    /// latest attempt. That is safe: an operation with an unanswered attempt is already marked `mayBeInLog`, so a
-    /// rejection is reported as an unknown outcome.
+    /// A ticket stores the number of the attempt modulo this value. So the answer to a much older attempt can be
+    /// mistaken for the answer to the latest one. Even a wrongly matched rejection is safe: the unanswered attempt has
+    /// set `mayBeInLog`, so the client receives the outcome `unknown` instead of the rejection.
     private static let attempts = 1 << 5
 
     let number: Int

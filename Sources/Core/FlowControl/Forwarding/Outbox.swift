@@ -17,12 +17,13 @@ package struct Outbox: Sendable {
     /// Limits for the operations in the outbox. They apply separately to each priority class (`Assessment.rank`), so
     /// claims never take the space of urgent renewals.
     package struct Limits: Sendable {
-        /// The maximum number of operations in flight. Further operations wait. The default fills three log entries, so
-        /// that the leader can detect a backlog.
+        /// The maximum number of operations that were sent to the leader and have no outcome yet. Further operations
+        /// wait in the outbox. The default is enough to fill three log entries, so that a backlog also shows in the
+        /// leader's queue, where the leader can detect it.
         package var window = 12_288
-        /// The range for the number of claims in flight, including other operations with the priority of claims. It
-        /// replaces `window` for them; see `AdaptiveWindow`. A renewal cannot overtake claims that are already in
-        /// sockets or log entries. So the outbox sends only as many claims as the cluster answers promptly.
+        /// The range for the maximum number of claims in flight; see `AdaptiveWindow`. This limit applies instead of
+        /// `window` to claims and to other operations with the same low priority. The outbox sends only as many claims
+        /// as the cluster answers promptly, because an urgent renewal cannot overtake claims that were already sent.
         package var claimWindow = 64...4_096
         /// The maximum memory for the operations that have no outcome yet, in bytes. Accounts share this memory fairly.
         package var bytes = 48 << 20
@@ -43,16 +44,18 @@ package struct Outbox: Sendable {
     /// The shortest and the longest time between two searches for calls that are overdue or cancelled.
     private static let checkInterval = Duration.milliseconds(50)...Duration.milliseconds(250)
     static let batchInterval = Duration.milliseconds(100)
-    /// The longest time for which a renewal with little spare time waits to share a message with other operations. For
-    /// other renewals, it is `batchInterval`. For example, Juju's unit agents renew their leases late.
+    /// The longest time for which the outbox delays a renewal of a lease that has little time left, in order to send it
+    /// together with other operations. Other renewals can wait for `batchInterval`. For example, Juju's unit agents
+    /// send their renewals when little time is left.
     private static let shortBatchInterval = Duration.milliseconds(20)
     /// If the outbox chooses an operation's time limit (`notAfter`), the limit is this much later than the call's
     /// deadline. So the client can still repeat the operation after a time-out.
     private static let retryWindow = Duration.seconds(5)
     private static let backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(1))
     private static let retryAfterMilliseconds: UInt64 = 500
-    /// A claim is rejected if it has waited this long, plus four round trips, for space in `claimWindow`. The round
-    /// trips give the window time to grow.
+    /// How long a claim may wait in the outbox because too many claims are in flight (see `claimWindow`). The outbox
+    /// rejects the claim after this time plus four round trips to the leader. The extra round trips give `claimWindow`
+    /// time to grow.
     private static let longestClaimWait = Duration.milliseconds(500)
 
     private struct Retry: Comparable {
@@ -72,8 +75,8 @@ package struct Outbox: Sendable {
     private var memory = OperationClass.allCases.map { _ in AccountUsage() }
     private var retries = Heap<Retry>()
     private var claimWindow: AdaptiveWindow
-    /// When the leader answered the first and the latest claim since claims began to wait for space in `claimWindow`.
-    /// Nil while no claims wait, and after a change of `route`.
+    /// The times of the leader's first and latest answer to a claim during the current backlog. A backlog exists while
+    /// claims wait in the outbox because `claimWindow` is full. Nil without a backlog, and after a change of `route`.
     private var claimBacklog: (firstAnswer: Uptime, lastAnswer: Uptime)?
     private var sequentialCallers = SequentialCallers()
     private var random: SeededGenerator
@@ -129,9 +132,9 @@ package struct Outbox: Sendable {
     package mutating func add(_ new: AssessedCall, now: Uptime) {
         self.lastCall += 1
         var call = OpenCall(new, number: self.lastCall, now: now)
-        // This controller can deny a claim from its own copy of the lease state, even if the copy lags. But the copy
-        // must include every revoke that this controller has confirmed, or a client could see a lease as held after
-        // revoking it.
+        // Decide whether this controller may deny claims from its own copy of the lease state. The copy may lag behind
+        // the leader, but it must include every revoke whose result this controller has returned. Otherwise a client
+        // could see a lease as held after revoking it.
         let trustsReplica = self.route != nil && new.appliedIndex >= self.revokeIndex
         let wasIdle = call.batchedCaller.map { self.sequentialCallers.isIdle($0, now: now) } ?? true
         let isSequential = call.batchedCaller.map { self.sequentialCallers.begin($0, now: now) } ?? false
@@ -174,14 +177,16 @@ package struct Outbox: Sendable {
         case .routine(let milliseconds): (remaining, isRoutine) = (milliseconds, true)
         }
         guard self.waitingCount(entry.rank) < 512 else { return .zero }
-        // Subtract a second from the lease's remaining time, because this controller's global time can be a second
-        // behind.
+        // Base the longest delay on the lease's remaining time, or on the call's time-out if that is shorter. Subtract
+        // a second from the remaining time first, because it was computed from this controller's copy of the cluster
+        // clock (global time), which can be a second behind.
         let longest = min(.milliseconds(Int64(remaining) - 1_000), timeout) / 8
         let whenBusy =
             min(longest, entry.assessment.isSession ? .seconds(1) : Self.batchInterval) * min(self.lastSend.calls, 50)
             / 50
-        // Unlike above, do not subtract a second from the remaining time. This delay applies only just after another
-        // message, whose log entry brings the global time up to date.
+        // Compute the short delay for a caller without other recent calls. Here the remaining time needs no safety
+        // margin for a lagging clock. The delay applies only just after another message, and that message's log entry
+        // brings this controller's copy of the cluster clock (global time) up to date.
         let shortest = min(min(.milliseconds(remaining), timeout) / 16, Self.shortBatchInterval)
         return self.lastSend.time
             + max(whenBusy, callerWasIdle ? shortest : .zero, isRoutine ? min(longest, Self.batchInterval) : .zero)
@@ -190,8 +195,8 @@ package struct Outbox: Sendable {
     private mutating func enqueue(_ position: Int, of call: inout OpenCall, sendBy: Uptime = .zero) {
         self.setPhase(.waiting, position, of: &call)
         let entry = call.entries[position]
-        // Within each account, renewals go first, ordered by the expiry of their lease. This also applies in the queue
-        // of claims, which holds the renewals that are not yet due.
+        // Within each account, send renewals first, ordered by the expiry of their lease. A renewal that the holder has
+        // sent early waits in the low-priority queue for claims, but still goes before the claims there.
         let isRenewal = entry.assessment.operationClass == .extend
         let expiry = isRenewal ? (call.added + (entry.leaseLeft ?? .zero)).inSeconds : .infinity
         self.waiting[entry.rank.rawValue].insert(
@@ -213,8 +218,9 @@ package struct Outbox: Sendable {
         self.claimBacklog = nil
         self.changeAllCalls { outbox, call in
             for position in call.entries.indices {
-                // Repeat only the operations that were sent to another controller, which may have failed. The local
-                // queue returns an outcome for every operation.
+                // After a change of leader, repeat the operations that were sent to another controller, because that
+                // controller may have failed. Operations in this controller's own queue need no repetition, because
+                // that queue always returns an outcome.
                 let isLost = isNewLeader && call.entries[position].phase == .sent(isLocal: false)
                 if isLost { call.entries[position].mayBeInLog = true }
                 if isLost || call.entries[position].phase == .paused { outbox.enqueue(position, of: &call) }
@@ -294,8 +300,9 @@ package struct Outbox: Sendable {
         switch outcome {
         case .applied(let result, _)
         where call.isTooLate(position, result) && !entry.mayBeInLog && !entry.hasClientNotAfter && entry.attempts <= 6:
-            // This controller's global time was so far behind that the time limit (`notAfter`) it chose had already
-            // passed. None of the previous attempts can be applied, so it is safe to try again with a later limit.
+            // The operation reached the log after the time limit (`notAfter`) that this controller had chosen, because
+            // this controller's copy of the cluster clock was far behind. Clear the limit, so that the next attempt
+            // gets a later one. This is safe, because none of the previous attempts can be applied.
             call.request.operations[position].notAfter = .zero
             call.outcomes[position] = .rejected(Rejection(.deadlineExceeded))
         case .unknown:
@@ -326,7 +333,8 @@ package struct Outbox: Sendable {
         // quarter of the lease's remaining time, so that the holder can make several attempts.
         let longest = call.entries[position].assessment.remainingMilliseconds.map { max($0 / 4, 50) } ?? .max
         let delay = min(Self.retryAfterMilliseconds + self.random.next() % (Self.retryAfterMilliseconds / 2), longest)
-        // Without a leader, the cause is not an overload, and the client should try another controller.
+        // If there is no leader, report `tryAgain` instead of `overloaded`, so that the client tries another
+        // controller.
         let rejection = self.route == nil ? Rejection(.tryAgain) : Rejection(.overloaded, retryAfterMilliseconds: delay)
         self.settle(position, of: &call, .rejected(rejection))
     }
@@ -363,8 +371,9 @@ package struct Outbox: Sendable {
         }
     }
 
-    /// Stops waiting for an outcome. With the reason `tryAgain`, the client receives the answer to the latest attempt,
-    /// or `overloaded` if the operation has spent most of its time-out waiting behind other claims.
+    /// Stops waiting for an operation's outcome, and reports `reason` to the client. The reason `tryAgain` is special:
+    /// the client receives the answer to the latest attempt instead. If the operation has spent most of its time-out
+    /// waiting behind other claims, `tryAgain` is replaced by `overloaded`.
     private mutating func end(_ position: Int, of call: inout OpenCall, because reason: Rejection.Reason) {
         let entry = call.entries[position]
         if reason == .tryAgain, self.timeBehindClaims(of: entry, since: call.added) * 2 > call.timeout {
@@ -394,13 +403,16 @@ package struct Outbox: Sendable {
         self.sequentialCallers.removeIdle(now: now)
     }
 
-    /// Whether an operation in the queue for claims has waited so long that it must be rejected. An operation may wait
-    /// until its deadline if a part of its call was already sent. This exception does not apply if the call also
-    /// contains a more urgent operation, whose answer would be delayed.
+    /// Whether an operation in the queue for claims has waited so long that it must be rejected.
+    ///
+    /// If `hasCallBegun` is true, a claim may wait until its deadline. Pass true if part of the call was already sent
+    /// and the call contains only operations with the priority of claims. In a call with a more urgent operation, a
+    /// long wait would delay that operation's answer.
     private func hasWaitedTooLong(_ entry: OpenCall.Entry, since added: Uptime, hasCallBegun: Bool) -> Bool {
         let wait = self.timeBehindClaims(of: entry, since: added)
-        // A renewal that was sent early waits among the claims. Reject it well before its lease expires. The holder's
-        // next attempt is then closer to the expiry, so it gets the higher priority of a due renewal.
+        // Reject a renewal once it has waited for a quarter of its lease's remaining time. The renewal has the low
+        // priority of a claim, because the holder has sent it early. The holder's next attempt is closer to the expiry,
+        // so it gets a higher priority.
         if let left = entry.leaseLeft, wait * 4 > left { return true }
         return !hasCallBegun && wait > Self.longestClaimWait + self.claimWindow.roundTrip * 4
     }

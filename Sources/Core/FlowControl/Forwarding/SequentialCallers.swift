@@ -9,8 +9,8 @@ struct SequentialCallers: Sendable {
     private struct Caller {
         var openCalls = 0
         var lastAnswer: Uptime?
-        /// How many calls in a row were made shortly after an answer, and the shortest pause between such an answer and
-        /// the next call.
+        /// The caller's current series of calls that each came shortly after the previous answer. `count` is the number
+        /// of these calls, and `shortestPause` is the shortest time between an answer and the next call.
         var series = (count: 0, shortestPause: Outbox.batchInterval)
 
         func isIdle(now: Uptime) -> Bool {
@@ -18,9 +18,10 @@ struct SequentialCallers: Sendable {
         }
     }
 
-    /// A caller counts as sequential after this many calls in a series. A shorter series can be a coincidence.
+    /// A caller counts as sequential once this many calls in a row have each come shortly after the previous answer.
+    /// Fewer such calls can be a coincidence.
     private static let shortestSeries = 3
-    /// How much the pauses in a series can differ.
+    /// How much the pauses between an answer and the next call may vary, for a caller that counts as sequential.
     private static let jitter = Duration.milliseconds(30)
 
     private var callers: [UInt64: Caller] = [:]

@@ -54,8 +54,8 @@ struct ExtensionOverloadControl: Sendable {
     private var averageDemand = 0.0
     /// Like `averageDemand`, but only with the extensions that were accepted.
     private var averageLoad = 0.0
-    /// Like `averageLoad`, but this value rises quickly and falls slowly. So it shows how high the load is during
-    /// peaks.
+    /// The load from accepted extensions during peaks. It is an average like `averageLoad`, but it rises quickly and
+    /// falls slowly.
     private var peakLoad = 0.0
     /// For how many intervals in a row the demand has been less than half of the capacity.
     private var quietIntervals = 0
@@ -78,8 +78,8 @@ struct ExtensionOverloadControl: Sendable {
     /// that it may soon be lowered.
     var mayShed: Bool { self.hasBucketLimit || self.drainTime > self.allowedWait * 0.5 }
 
-    /// The fraction of a batch to reserve for claims, of the space that is left after the critical operations. Even if
-    /// this is 0, the scheduler reserves a twentieth of the whole batch.
+    /// The fraction of the next batch to reserve for claims. The fraction refers to the space that is left after the
+    /// critical operations. Even if it is 0, the scheduler reserves a twentieth of the whole batch for claims.
     ///
     /// Extensions get the space that they need, and half of the rest is reserved for claims. For example, if extensions
     /// need 60 % of the space, the result is 0.2. The result is 0 if the queued extensions could then not be proposed
@@ -93,7 +93,8 @@ struct ExtensionOverloadControl: Sendable {
     /// capacity, and the queued ones can be proposed in time. The queue can still contain many old extensions.
     var isRecovering: Bool { self.shareForClaims > 0.125 }
 
-    /// Call this when an extension is added to the queue with the priority of a due renewal (see `Assessment`).
+    /// Records that an extension was added to the queue with the high priority of a needed renewal
+    /// (`Assessment.isDue`).
     ///
     /// - Parameters:
     ///   - allowedWait: the time until the lease expires or the deadline of the extension passes, whichever is first.

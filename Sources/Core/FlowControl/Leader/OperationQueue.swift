@@ -13,8 +13,8 @@ import HoldfastLeases
     package var extensions = 65_536
     package var claims = 32_768
     package var reads = 8_192
-    /// How many results of operations the replicas may store for all accounts together. Replicas store results to
-    /// recognize retries. This limit is a little below the number at which they reject all claims.
+    /// How many results of operations the lease state may store for all accounts together. The state stores results to
+    /// recognize retries. This limit is a little below the state's own hard limit, at which it rejects all claims.
     package var storedResults = LeaseLimits.storedResults / 64 * 47
     /// The maximum size of the lease state (`LeaseState.bytes`). Log entries that are proposed but not yet applied are
     /// not counted, so the state can grow somewhat larger.
@@ -36,8 +36,8 @@ import HoldfastLeases
         /// There are too many extensions. So the extensions of some leases are rejected. This operation is for one of
         /// these leases.
         case shed
-        /// A renewal that was sent early, and so had a low priority, has waited in the queue for a quarter of its
-        /// lease's remaining time.
+        /// The holder has sent a renewal earlier than needed, so the renewal got a low priority. It has now waited in
+        /// the queue for a quarter of its lease's remaining time.
         case queuedTooLong
         case expired
         case cancelled

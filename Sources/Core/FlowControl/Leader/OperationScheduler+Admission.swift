@@ -7,11 +7,12 @@ extension OperationScheduler {
     /// An account with fewer queued operations than this is not rejected merely because other accounts have filled the
     /// queue. The account's claims are counted separately from its other operations.
     private static let guaranteedCount = 8
-    /// How many renewals and revokes for one tenure can be queued with a high priority. Further ones get the low
-    /// priority of claims.
+    /// How many renewals and revokes can be queued with a high priority for one tenure, which is one uninterrupted
+    /// holding of a lease. Further ones get the low priority of claims.
     private static let dueOperationsPerTenure = 4
-    /// A renewal that was sent early waits in the queue for claims. It is accepted even if its expected wait is this
-    /// many seconds longer than a claim's may be. So an account's claims are rejected before its early renewals.
+    /// How many seconds longer than a claim an early renewal may be expected to wait before it is rejected. An early
+    /// renewal is one that the holder has sent before it was needed, and it waits in the queue for claims. With this
+    /// extra time, an account's claims are rejected before its early renewals.
     private static let longestEarlyWait = 1.0
 
     /// Adds an operation to the queue and returns its slot. Throws a `QueueRejection` if the operation is not accepted.
@@ -91,9 +92,9 @@ extension OperationScheduler {
     }
 
     private func hasSpace(forResultOf operation: QueuedOperation, rank: OperationClass) -> Bool {
-        // The stored results can already exceed `limits.storedResults` when a controller becomes the leader. The
-        // replicas' own limit is somewhat higher. Offer a small part of that difference, so that accounts with few
-        // operations are still served.
+        // Compute how many more results can be stored. A new leader can find that `limits.storedResults` is already
+        // exceeded. Keep `free` slightly positive in that case, so that accounts with few operations are still served.
+        // This is possible because the hard limit of the lease state is about 1/47 higher.
         let unused = self.limits.storedResults - operation.assessment.storedResults - self.count
         let free = max(unused, (unused + self.limits.storedResults / 47) / 128)
         return self.results.hasSpace(for: operation.account, isDue: rank != .claim, free: free)

@@ -52,7 +52,8 @@ extension OperationScheduler {
             reserved.bytes = Int(Double(byteLimit) * claimShare)
         }
         let extensions = self.take(.extend, leaving: reserved, &size, isCancelled)
-        // The factor 0.95 leaves a twentieth of the batch for claims.
+        // Report to the overload control how many extensions this batch had space for. The factor 0.95 excludes the
+        // twentieth of each batch that is reserved for claims.
         let batchSize = self.throughput.batchSize
         self.extensionControl.batchFinished(
             proposed: extensions,
@@ -114,9 +115,9 @@ extension OperationScheduler {
         return count
     }
 
-    /// Rejects the renewals that wait among the claims because they were sent early, once they have waited for a
-    /// quarter of their lease's remaining time. They could otherwise wait until the lease expires. The holder's next
-    /// attempt is closer to the expiry, so it gets the higher priority of a due renewal.
+    /// Rejects low-priority renewals that have waited for a quarter of their lease's remaining time. These renewals
+    /// wait among the claims, because their holders have sent them early, and they could stay there until the lease
+    /// expires. After the rejection, the holder retries closer to the expiry, and that attempt gets a higher priority.
     private mutating func rejectOldRenewals() {
         guard self.count(.claim) > self.claims.total, self.now - self.lastRenewalCheck >= 0.1 else { return }
         self.lastRenewalCheck = self.now

@@ -19,14 +19,14 @@ import HoldfastLeases
     var queues = [FairQueue](repeating: FairQueue(costPerTurn: 256), count: OperationClass.allCases.count)
     /// How many claims each account has queued. Other operations that wait in the queue for claims are not counted.
     private(set) var claims = AccountUsage()
-    /// How many renewals and revokes with a high priority (`Assessment.isDue`) are queued for each tenure. The key is
-    /// the fencing token.
+    /// How many renewals and revokes with a high priority (`Assessment.isDue`) are queued for each held lease. The key
+    /// is the lease's fencing token.
     private(set) var dueCounts: [UInt64: Int] = [:]
     /// How many bytes the queued operations would add to the lease state.
     private(set) var addedBytes = 0
     var results = StoredResultShares()
-    /// The accounts whose due renewals have had to wait too long in the queue. `extensionControl` rejects renewals only
-    /// for these accounts.
+    /// The accounts whose high-priority renewals have had to wait too long in the queue. When `extensionControl`
+    /// rejects renewals to reduce the load, only these accounts are affected.
     var overloadedAccounts: Set<AccountID> = []
 
     var throughput = ThroughputEstimate()
@@ -174,9 +174,9 @@ import HoldfastLeases
         self.results.removeExpired(now: self.now)
         let idleTime = self.now - self.throughput.lastBatch
         if self.count == 0, idleTime > self.throughput.observationInterval {
-            // The queue was idle, but an overload of extensions may still continue: many holders may extend their
-            // leases at the same time and then pause. The overload is only over if the queue was idle for longer than
-            // the usual time between two extensions by the same holder.
+            // Reset the overload control only if the queue was idle for longer than the usual time between two
+            // extensions by the same holder. A shorter idle time does not prove that an overload is over, because many
+            // holders may extend their leases at the same time and then all pause.
             if idleTime > self.extensionControl.renewalInterval {
                 self.extensionControl = ExtensionOverloadControl()
             } else {

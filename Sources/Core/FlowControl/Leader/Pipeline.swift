@@ -14,8 +14,9 @@ package struct Pipeline: Sendable {
     }
 
     package static let mostEntries = 16
-    /// After a proposal, the leader waits for this time multiplied by the number of entries in flight before it
-    /// proposes again. This collects more operations in each entry, which saves messages and disk writes.
+    /// The pause after a proposal, for each log entry in flight. For example, with three entries in flight, the leader
+    /// waits three times this long before it proposes again. The pause collects more operations in each entry, which
+    /// saves messages and disk writes.
     private static let spacing = Duration.milliseconds(4)
 
     private var entries: [Entry] = []

@@ -13,12 +13,13 @@ struct StoredResultShares: Sendable {
     private var expiries: [Int: AccountUsage] = [:]
     private var second = 0
 
-    /// Returns the key in `usage`. Each account has a second key for its urgent operations (`Assessment.isDue`), so
-    /// that its claims do not use up the space for its renewals.
+    /// Returns the key under which `usage` counts an account's stored results. Each account has two keys: one for its
+    /// urgent operations (`Assessment.isDue`), and one for all others. So its claims do not use up the space for its
+    /// renewals.
     private static func key(_ account: AccountID, isDue: Bool) -> UInt64 { isDue ? ~account : account }
 
-    /// Whether the account may store another result, if there is space for `free` more. Urgent operations (`isDue`) get
-    /// a much larger share.
+    /// Whether the account is within its fair share and may store another result. `free` is how many more results all
+    /// accounts together can store. Urgent operations (`isDue`) get a much larger share.
     func hasSpace(for account: AccountID, isDue: Bool, free: Int) -> Bool {
         let own = self.usage[Self.key(account, isDue: isDue)]
         return isDue ? isWithinFairShare(own, free: max(free, 64), factor: 64) : isWithinFairShare(own, free: free)

@@ -30,8 +30,8 @@ struct ThroughputEstimate: Sendable {
 
     /// A new claim is rejected if the queue needs longer than this to propose the claims before it.
     ///
-    /// This is `targetWait` minus half a commit interval, because each claim also waits until the current log entry is
-    /// committed. On average, that takes half a commit interval. The result is at least one and a half commit
+    /// The limit is `targetWait` minus half a commit interval. That half interval is the average time for which a claim
+    /// also waits until the current log entry is committed. The limit is never less than one and a half commit
     /// intervals, so that enough claims are queued to fill the next batch.
     var claimBacklogLimit: Double { max(self.targetWait - self.commitInterval / 2, self.commitInterval * 1.5) }
 

@@ -1,9 +1,9 @@
 /// How urgent an operation is and what it costs, judged from one controller's copy of the lease state. This affects
 /// only when the leader proposes the operation, and never its result.
 ///
-/// An operation is *due* if it renews a lease after at least a quarter of the lease's duration, revokes a held lease,
-/// or belongs to the controllers. Any other operation gets the low priority of a claim, because a client can send any
-/// number of such operations.
+/// An operation is *due*, and gets a high priority, in three cases: it renews a lease after at least a quarter of the
+/// lease's duration, it revokes a held lease, or it belongs to the controllers. Any other operation gets the low
+/// priority of a claim, because a client can send any number of such operations.
 package struct Assessment: Sendable, Hashable {
     /// Whether an operation may be held back, so that it can share a network message and a log entry with other
     /// operations.
@@ -94,8 +94,8 @@ extension LeaseState {
             assessment.urgency = .routine(self.remaining(end))
         }
         guard isHolder, operation.token?.rawValue ?? lease.token == lease.token else { return assessment }
-        // An operation that changes nothing must not count as due. Otherwise a client could send it any number of times
-        // with a high priority.
+        // If the operation would change nothing, leave it at the low priority. Otherwise a client could send it any
+        // number of times with a high priority.
         guard self.canTakeEffect(operation, on: key, slot) else { return assessment }
         (assessment.isDue, assessment.token) = (operation.kind == .revoke, lease.token)
         guard let requested = operation.command.milliseconds, requested > 0, !lease.isInSession, !lease.isRevoking
@@ -104,8 +104,9 @@ extension LeaseState {
         let remaining = self.remaining(lease.end)
         (assessment.operationClass, assessment.remainingMilliseconds) = (.extend, remaining)
         assessment.isSession = key.isSession
-        // A renewal is due when at most three quarters of the granted duration are left. An overloaded cluster grants
-        // more than the requested duration, so scale that threshold too. Claims and sessions never get longer grants.
+        // A renewal gets a high priority (`isDue`) when at most three quarters of the granted duration are left. During
+        // an overload, an extension is granted for `durationPercent` of the requested duration, so use that longer
+        // duration here. Claims and sessions always get only the requested duration.
         let percent = operation.kind == .extend && !key.isSession ? self.durationPercent : 100
         assessment.isDue = remaining * 400 / 3 / requested <= percent
         if assessment.isDue, lease.token <= self.tokenBySecond.previous.rawValue {

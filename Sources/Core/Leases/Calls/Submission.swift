@@ -55,9 +55,9 @@ package struct Submission: Sendable {
 }
 
 extension LeaseState {
-    /// Copies the current size of the state and its number of stored results into each claim's assessment. The leader's
-    /// queue checks its limits against these numbers, and they may have grown while the claim waited to be sent to the
-    /// leader.
+    /// Updates the assessment of each claim with the current size of the lease state and its number of stored results.
+    /// The leader's queue compares these numbers with its limits. They need an update, because the state may have grown
+    /// while the claim waited to be sent to the leader.
     package func updateSizes(in submissions: inout [Submission]) {
         for index in submissions.indices where submissions[index].assessment.rank == .claim {
             submissions[index].assessment.storedResults = self.results.count

@@ -148,8 +148,8 @@ private struct SnapshotReader {
             return Candidate(holder: holder, end: .time(time), priority: priority, isStandby: isStandby)
         }
         let token = try self.bytes.varint("session", atMost: state.lastToken.rawValue)
-        // The candidate's session may have ended. In that case, use the slot `.max`. No session has that slot, so the
-        // candidacy counts as ended too.
+        // Look up the candidate's session. If the session has ended, use the slot `.max`, which no session has. The
+        // candidacy then counts as ended too.
         let slot = state.table.session(of: holder, model: key.model) ?? .max
         return Candidate(holder: holder, end: .session(slot: slot, token: token), priority: priority, isStandby: false)
     }

@@ -9,9 +9,9 @@ enum ResultEncoding {
     static let kindBits: UInt8 = 0b0000_1111
     /// Set if the operation id is the previous result's id plus 1. The id is then left out.
     static let hasNextID: UInt8 = 0b0001_0000
-    /// Set if the result expires in the same interval of 64 ms as the previous result (see `DeduplicationTable`). The
-    /// interval is then left out. For the first result, the flag is set if it expires in the interval of the current
-    /// global time.
+    /// Set if the result expires in the same 64 ms interval as the previous result (see `DeduplicationTable`). The
+    /// interval is then left out. The first result has no previous one, so it is compared with the interval that
+    /// contains the snapshot's global time.
     static let hasSameInterval: UInt8 = 0b0010_0000
     static let unusedBits: UInt8 = 0b1100_0000
     /// The size of the shortest encoded result, in bytes. The reader uses it to check whether the data is long enough

@@ -26,9 +26,9 @@ extension LeaseState {
         var candidate = Candidate(holder: holder, end: limit, priority: priority, isStandby: isStandby)
         if let (index, old) = self.table.candidates.find(holder, for: key) {
             if self.tenureEnd(of: old) != nil {
-                // An earlier request of this client, with a short duration, can arrive late. It must not shorten the
-                // client's long candidacy as a standby. Otherwise the candidacy would end early, and the client would
-                // lose its position in the queue.
+                // If the client is already a standby (a long-term candidate), keep the later end of its candidacy. The
+                // new request may be an older one with a short duration that has arrived late. If it shortened the
+                // candidacy, the candidacy would end early, and the client would lose its position in the queue.
                 if old.isStandby, case .time(let oldEnd) = old.end, case .time(let newEnd) = limit, newEnd < oldEnd {
                     (candidate.end, candidate.isStandby) = (old.end, true)
                 }
@@ -61,8 +61,9 @@ extension LeaseState {
     mutating func grantToBestCandidate(_ key: LeaseKey) {
         guard self.table.candidates.count > 0 else { return }
         self.removeEndedCandidacies(for: key)
-        // Standbys that were killed could get the lease one after another. Make the candidacies of all standbys end by
-        // the same time, so that together they block the lease only briefly.
+        // Shorten the candidacies of all standbys (long-term candidates), so that they all end by the same time.
+        // Otherwise several standbys whose processes were killed could get the lease one after another, and block it
+        // for a long time.
         let latestEnd = self.globalTime.advanced(byMilliseconds: LeaseLimits.standbyGrantMilliseconds)
         self.table.candidates.shortenStandbys(of: key, to: latestEnd.milliseconds)
         let best = self.table.candidates.byLease[key]?.enumerated().max { $0.element.priority < $1.element.priority }
@@ -77,8 +78,8 @@ extension LeaseState {
         )
     }
 
-    /// How long the tenure of a candidate would last if it began now: as long as its candidacy. Nil if the candidacy
-    /// has ended.
+    /// Returns when the lease would end if the candidate got it now, which is when its candidacy ends. Returns nil if
+    /// the candidacy has already ended.
     func tenureEnd(of candidate: Candidate) -> TenureEnd? {
         switch candidate.end {
         case .time(let end): return end > self.globalTime.milliseconds ? .time(end) : nil

@@ -115,7 +115,8 @@ extension LeaseState {
             return StoredOutcome(.revoking)
         }
         self.changeSessionVersion(afterLossOf: slot)
-        // Without this flag, `endTenure` would record the revoke as a release by the holder.
+        // Mark the lease as revoked by an operator. Without this mark, `endTenure` would record in the history that the
+        // holder has released the lease.
         self.table.markRevoking(slot)
         self.endTenure(slot, isRevoked: true)
         return StoredOutcome(.revoked)

@@ -65,9 +65,9 @@ extension LeaseState {
         }
         self.results.removeExpired(now: now)
         self.table.advance(to: now)
-        // First remove the remaining leases of sessions that ended in earlier log entries. A replica that has restored
-        // a snapshot has these sessions in its expiry queue again, unlike the other replicas. Handling them before the
-        // queue makes all replicas end leases in the same order.
+        // Before the expiry queue is read, remove the remaining leases of sessions that ended in earlier log entries.
+        // These sessions are in the expiry queue only on a replica that has restored a snapshot. Removing their leases
+        // first ensures that all replicas end leases in the same order.
         self.continueEndingSessions()
         while self.events.count < LeaseLimits.expiriesPerBatch, let slot = self.table.firstExpired(before: now) {
             precondition(

@@ -23,9 +23,10 @@ extension LeaseState {
             return .stored(known.outcome)
         }
         guard notAfter >= self.globalTime else {
-            // The operation's deadline has passed. If an earlier outcome may already have been removed, return
-            // `forgotten`. But a late `resolve` always gets `expired`, because its client would mistake `forgotten` for
-            // the outcome of the operation that it asks about.
+            // The operation's deadline has passed. Return `expired` if the state would still have the outcome of an
+            // earlier copy, because the operation was then never applied. Otherwise return `forgotten`, which means
+            // that the outcome is unknown. A late `resolve` always gets `expired`, because its client would mistake
+            // `forgotten` for the outcome of the operation that it asks about.
             return .unstored(
                 operation.kind == .resolve || self.isStillStored(notAfter) ? .expired : .resolved(.forgotten)
             )
@@ -92,9 +93,9 @@ extension LeaseState {
             }
         }
         guard self.isStillStored(notAfter) else { return .resolved(.forgotten) }
-        // The outcome `never` prevents the operation from being applied later. Like a claim's outcome, it is stored
-        // only if the table is less than three quarters full. The rest of the table is reserved for more urgent
-        // operations.
+        // Store the outcome `never`, which prevents the operation from being applied later. Do so only if the table is
+        // less than three quarters full, which is the same limit as for claims. The rest of the table is reserved for
+        // more urgent operations.
         guard self.results.hasCapacity(for: .claim) else {
             // There is no space to store `never`. If `notAfter` has passed, that does not matter, because the operation
             // is rejected anyway. Otherwise, the operation could still be applied, so do not return `never`.

@@ -36,8 +36,8 @@ package struct StoredModel: Sendable, Hashable, Codable {
     /// Identifies the model in the `models` of an account. The first model has the number 0. A number is never used
     /// again, so access to a removed model does not apply to a new model.
     package var number: UInt64
-    /// The last fencing token issued before this model was created. Histories and watches show only larger tokens,
-    /// which hides the tenures of a removed model with the same UUID.
+    /// The last fencing token that was issued before this model was created. Histories and watches of this model show
+    /// only grants with larger tokens. This hides the grants of an earlier, removed model that had the same UUID.
     package var tokensAbove: UInt64
 
     package init(uuid: String, number: UInt64, tokensAbove: UInt64) {

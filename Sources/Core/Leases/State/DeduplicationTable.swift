@@ -16,8 +16,8 @@ struct DeduplicationTable: Sendable {
         var id: OperationID
         var outcome: StoredOutcome
         /// A hash of the command. If an operation arrives with the same id but another fingerprint, a client has used
-        /// the id for two different commands. The hash is 0 for the outcome `never`, which is stored without the
-        /// command ever having arrived.
+        /// the id for two different commands. The hash is 0 for the outcome `never`, because a `resolve` stores that
+        /// outcome for an operation whose command has not arrived.
         var fingerprint: UInt32
         /// Identifies the interval in which the outcome expires. To save memory, this contains only the lower 16 bits
         /// of the interval's number.
@@ -164,8 +164,8 @@ struct DeduplicationTable: Sendable {
 
     // MARK: Copies and snapshots
 
-    /// Removes the hash table `positions` from a copy that will only be encoded. If the copy and the original shared
-    /// the hash table, the next change to the original would first have to duplicate it.
+    /// Removes the hash table `positions`. Call this on a copy of the table that will only be encoded. If the copy and
+    /// the original shared the hash table, the next change to the original would first have to duplicate it.
     mutating func dropIndex() { self.positions = HashIndex() }
 
     /// Creates an empty table for the outcomes in a snapshot. Then call `restore` for each of them.

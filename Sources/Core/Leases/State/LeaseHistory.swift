@@ -66,9 +66,10 @@ package struct LeaseHistory: Sendable {
         for index in self.entries.indices.reversed() {
             let key = self.entries[index].event.key
             let hash = key.stableHash
-            // Count the newer tenures of the same lease. Each tenure has two entries, its start and its end. Rank
-            // sessions last: each session has a new name, so it would otherwise always be kept as the latest tenure of
-            // its lease.
+            // Rank each entry by the number of newer tenures of the same lease, so that the latest tenures are kept
+            // first. The count is halved, because each tenure has two entries: its start and its end. Sessions get the
+            // lowest rank. Each session has a new name, so it would otherwise always count as the latest tenure of its
+            // lease.
             models[key.model, default: []].append((key.isSession ? .max : counts[hash, default: 0] / 2, index))
             counts[hash, default: 0] += 1
         }

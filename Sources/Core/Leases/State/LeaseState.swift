@@ -23,8 +23,9 @@ package struct LeaseState: Sendable {
     /// A secret random number that is mixed into the ids of stored outcomes. Without it, a client could choose an
     /// operation id that collides with an id in another model.
     var salt: UInt64 = 0
-    /// Whether a candidate that gets a lease must claim or extend it before pins protect it. This depends on the
-    /// version of the log entry that is being applied; see `LeaseTable.unconfirmed`.
+    /// Whether pins protect a lease that was granted to a waiting candidate only after the candidate has claimed or
+    /// extended it; see `LeaseTable.unconfirmed`. The format version of the log entry that is being applied decides
+    /// whether this rule is in effect.
     var grantsNeedConfirmation = false
     /// The events of the log entry that is being applied. Empty between entries.
     var events: [LeaseEvent] = []
@@ -39,9 +40,9 @@ package struct LeaseState: Sendable {
     /// The duration to grant for extensions, in percent of the requested duration. It comes from the latest log entry
     /// with operations. Snapshots do not contain it.
     var durationPercent = 100
-    /// The values of `lastToken` at the beginning of the current and of the previous second of global time. A lease
-    /// whose fencing token is larger than `previous` was granted only a moment ago. Snapshots do not contain these
-    /// values.
+    /// The values of `lastToken` at the beginning of the current and of the previous second of global time. They are
+    /// used to recognize new leases: a lease whose fencing token is larger than `previous` was granted only a moment
+    /// ago. Snapshots do not contain these values.
     var tokenBySecond = (current: FencingToken(0), previous: FencingToken(0))
 
     /// Creates the state that a new cluster has before the first log entry. All fencing tokens of the cluster will be

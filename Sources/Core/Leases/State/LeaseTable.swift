@@ -35,7 +35,8 @@ struct LeaseRecord: Sendable {
 
     /// The fencing token of the lease, or 0 if this record is in a free slot of `LeaseTable`.
     var token: UInt64 { self.word & FencingToken.largest }
-    /// The priority of the holder, if it was a candidate for the lease. Otherwise 0.
+    /// The priority with which the holder waited for the lease as a candidate. It is 0 if the holder was not a
+    /// candidate.
     var priority: UInt8 {
         get { UInt8(truncatingIfNeeded: self.word >> Self.priorityShift) & 0x7F }
         set { self.word = self.word & ~(0x7F << Self.priorityShift) | UInt64(newValue & 0x7F) << Self.priorityShift }
@@ -120,8 +121,9 @@ struct LeaseTable: Sendable {
         }
     }
 
-    /// Returns the position in `sorted` at which a lease is stored, or must be inserted. This is faster if `group` is
-    /// the number of the key's namespace and model.
+    /// Returns the position in `sorted` at which a lease is stored, or must be inserted. `group` is the number that
+    /// `NamespaceModelTable` has assigned to the key's namespace and model. It can be nil, but passing it makes the
+    /// search faster.
     private func position(of key: LeaseKey, group: UInt32?) -> SortedSlots.Position {
         key.name.withBytes { name in
             self.sorted.position { slot in
@@ -414,8 +416,8 @@ struct LeaseTable: Sendable {
     // MARK: Copies
 
     /// Call this on a copy whose leases will only be listed or encoded. Removes the hash table for lookups, the expiry
-    /// queue and the lists of free cells. If the copy shared these parts with the original, the next change to the
-    /// original would first have to duplicate them.
+    /// queue and the lists of free space in `LeaseTexts`. If the copy shared these parts with the original, the next
+    /// change to the original would first have to duplicate them.
     mutating func dropIndexes() {
         self.slotsByKey = HashIndex()
         self.usage.dropOwners()

@@ -7,8 +7,8 @@ struct SessionRecord: Sendable {
     /// The number of leases in the session.
     private(set) var count = 0
     /// Changes each time that a lease of this session is taken away from its holder, so that the holder can notice the
-    /// loss. Versions come from the same counter as fencing tokens. So a later session with the same name never has the
-    /// same version.
+    /// loss. Versions come from the cluster-wide counter for fencing tokens, which only increases. So a later session
+    /// with the same name never repeats a version of this one.
     var version: UInt64
     /// Whether the session has ended. Its leases then end too, but perhaps not all of them with the same log entry.
     var isEnding = false

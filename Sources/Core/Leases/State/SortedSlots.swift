@@ -65,8 +65,8 @@ struct SortedSlots: Sendable {
         return (leaf, Self.search(slots.count) { isBefore(Int(slots[$0])) })
     }
 
-    /// Searches the 16 positions that start at the last insertion or removal, without comparing keys. Returns nil if
-    /// the slot is not there.
+    /// Looks for `slot` in the 16 positions that start at the last insertion or removal, and returns its position.
+    /// Returns nil if the slot is not among them. This search is fast, because it compares no keys.
     func positionNearLastChange(of slot: Int) -> Position? {
         guard self.last.leaf < self.leaves.count else { return nil }
         return self.leaves[self.last.leaf].dropFirst(self.last.index).prefix(16).firstIndex(of: UInt32(slot)).map {

@@ -9,8 +9,9 @@ import HoldfastUtilities
 /// The guard of `lease run`: a helper process that starts the user's command, and ends all processes of that command
 /// before the lease expires.
 ///
-/// `lease run` extends the lease, and sends new deadlines after each extension. If `lease run` is stopped or loses the
-/// lease, the deadlines pass. If `lease run` is killed, its socket closes. In both cases, the guard ends the command.
+/// `lease run` extends the lease. After each extension, it sends the guard a later deadline for ending the command. If
+/// `lease run` is suspended or loses the lease, no new deadline arrives, and the guard ends the command at the last
+/// one. If `lease run` is killed, its socket closes, and the guard ends the command too.
 ///
 /// In a terminal, the command stays in the process group of `lease run`, so that shells treat it like any other
 /// command. The guard has its own session and blocks all signals. It runs on the main thread, and never waits for the

@@ -97,7 +97,8 @@ extension LeaseRun {
     /// Whether the command has ended because of a problem on this host. A requested stop and a lost lease do not count.
     private func hasFailed(_ status: RunStatus, _ lastStage: Stage) -> Bool {
         guard status.state == .released else { return status.state != .lost }
-        // systemd's watchdog stops a hung service with SIGABRT.
+        // If a signal has asked `lease run` to stop, count that as a failure only if the command died of SIGABRT.
+        // systemd's watchdog sends that signal to a service that hangs.
         if case .running(isStopping: true) = lastStage { return status.commandStatus == 128 + SIGABRT }
         return status.commandStatus != 0 || self.isService
     }

@@ -26,8 +26,8 @@ extension LeaseRun {
         // End this process with the signal that has ended the command. Otherwise, a shell would continue its loop after
         // Ctrl-C, and systemd would not report a clean stop.
         if case .signalled(let number) = termination, [SIGINT, SIGTERM, SIGHUP].contains(number) {
-            // Process 1 cannot kill itself with a signal. It exits with 0 instead, because systemd would count the
-            // status 143 (128 + SIGTERM) as a failure.
+            // Process 1 (as in a container) cannot kill itself with a signal. If it is the main process of a systemd
+            // unit, exit with 0 instead. systemd would count the usual status 143 (128 + SIGTERM) as a failure.
             if getpid() == 1, UnitReporter.isMainProcess == true { return ExitStatus.success }
             signal(number, SIG_DFL)
             // Send the signal to the current thread. Another thread could handle it too late, after the process has
@@ -134,7 +134,9 @@ extension LeaseRun {
                 while let bytes = readBytes(from: ends[0]) {
                     for byte in bytes.map(Int32.init) {
                         let number = byte & ~HOLDFAST_FROM_KERNEL
-                        // When a terminal is closed, the kernel sends SIGHUP only to the leader of the session.
+                        // A signal from the kernel normally goes to the whole process group, which includes the
+                        // command. The exception is the SIGHUP for a closed terminal, which the kernel sends only to
+                        // the session leader.
                         let isForLeader = number == SIGHUP && getsid(0) == getpid()
                         signals.yield((number, byte != number && !isForLeader))
                     }

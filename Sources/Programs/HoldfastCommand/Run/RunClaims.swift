@@ -51,8 +51,8 @@ struct RunClaims: Sendable {
                     ? [self.holdAny(leases, as: contender, until: deadline)]
                     : self.holdAll(leases, as: contender, until: deadline)
             }
-            // If the log has reported a wait, also report the success. Otherwise, its last line would say that
-            // `lease run` is still waiting.
+            // If an earlier message has told the user that `lease run` is waiting, also report that it now holds the
+            // lease. Otherwise, the last line of the log would say that it is still waiting.
             if self.lastReason.withLock({ $0 }) != nil {
                 Notices.print("holding the lease \(held[0].lease) with token \(held[0].token)")
             }
@@ -158,9 +158,9 @@ extension [HeldLease] {
     /// Releases all leases, and waits until the cluster has confirmed this, `limit` has passed or the task is
     /// cancelled.
     ///
-    /// During an outage, `lease run` stops its command and treats the lease as lost. But the cluster expires no leases
-    /// meanwhile, so afterwards it still lists this process as the holder. Without a release, the service could not
-    /// start again until the lease expires.
+    /// The release matters after an outage of the cluster. During the outage, `lease run` stops its command and treats
+    /// the lease as lost. But leases do not expire during an outage, so the cluster still lists this process as the
+    /// holder afterwards. Without a release, the service could not start again until the lease expires.
     func releaseAfterLoss(within limit: Duration) async {
         await withDiscardingTaskGroup { group in
             for held in self {

@@ -34,7 +34,7 @@ struct RunStatus: Encodable {
         case commandStatus = "command-status"
     }
 
-    /// Keeps the writes in order.
+    /// A serial queue that keeps the writes of the status file in order.
     private static let queue = DispatchQueue(label: "status file")
 
     var state: State

@@ -21,8 +21,8 @@ struct UnitReporter: Sendable {
 
     /// The default of systemd's `TimeoutStartSec=`.
     private static let defaultStartTime = Duration.seconds(90)
-    /// The command's messages with these keys are not forwarded, because `lease run` must stay the main process and
-    /// does not pass descriptors on.
+    /// The keys of systemd notifications that are not forwarded from the command to systemd. `lease run` must stay the
+    /// unit's main process, and it does not forward file descriptors.
     private static let droppedKeys = ["MAINPID", "BARRIER", "FD", "NOTIFYACCESS"]
 
     /// Whether this process is the main process of a systemd unit. Nil if that is not known.
