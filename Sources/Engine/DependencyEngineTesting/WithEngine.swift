@@ -34,7 +34,8 @@ public func withEngine<Result>(
     let run = Task { try await engine.run() }
     let unexpected = Locked<EngineError?>(nil)
     let watching = Task {
-        // Ignore failures during the shutdown, because `Engine.run` throws an error for them.
+        // Watch for unexpected failures only while the engine is running. For failures during the shutdown,
+        // `Engine.run` already throws an error.
         for await event in events where event.engineState == .running {
             guard let problem = event.kind == .abandoned ? event.reason : event.error,
                 !failing.contains(where: { $0 == "*" || "\(event.manifold)/".hasPrefix("\($0)/") }),

@@ -120,8 +120,9 @@ struct GraphDrawing {
     private mutating func addPaths() {
         var crossings: [Crossing: Int] = [:]
         for line in self.lines {
-            // Each path goes from left to right. So it begins at the provider, or at the user if the provider is
-            // further to the right. Only the provider of a deferred input can be there.
+            // Each path is stored from left to right. Usually the provider is on the left, so the path begins there.
+            // But the provider of a deferred input can be to the right of its user, and the path then begins at the
+            // user.
             let isForward = self.slots[line.provider].column <= self.slots[line.user].column
             let (first, last) = isForward ? (line.provider, line.user) : (line.user, line.provider)
             var path = [first]
@@ -256,8 +257,7 @@ extension GraphDrawing {
         return svg.finished()
     }
 
-    /// Whether a manifold waits for the provider at the other end of this line. Such lines lead back to the root
-    /// causes.
+    /// Whether this line is a required input that keeps its manifold waiting. Such lines lead back to the root causes.
     private func isBlocking(_ line: Line) -> Bool {
         line.kind == .required && self.report.manifolds[line.user].state == .waiting
             && self.report.manifolds[line.provider].state != .ready

@@ -80,7 +80,7 @@ extension EngineReport {
         Dictionary(self.manifolds.map { ($0.name, targets($0)) }, uniquingKeysWith: +)
     }
 
-    /// The names to which at least one edge leads from `start`, directly or indirectly.
+    /// Returns the names that can be reached from `start` by following one or more edges.
     private static func reachable(from start: [String], along edges: [String: [String]]) -> Set<String> {
         var (found, work) = (Set<String>(), start)
         while let next = work.popLast() { work += (edges[next] ?? []).filter { found.insert($0).inserted } }

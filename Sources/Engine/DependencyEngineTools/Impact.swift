@@ -162,8 +162,8 @@ extension EngineMachine {
         return found
     }
 
-    /// Divides manifolds into arrays by the order in which they stop or start. The predecessors of a manifold must stop
-    /// or start before it, so they are in earlier arrays.
+    /// Groups manifolds into consecutive stages of a stop or a start, with one array for each stage. Each manifold is
+    /// in a later array than its predecessors, which are the manifolds that must stop or start before it.
     private func grouped(
         _ ids: [ManifoldID],
         duration: (ManifoldID) -> Duration?,

@@ -164,8 +164,9 @@ extension TimelineBuilder {
         steps.append(self.step(id, .starting, at, self.transitions[end].at))
         guard let ownEnd = self.last(of: id, before: start, where: \.isEnd) else { return nil }
         let provided = self.providers(of: id).compactMap { self.last(of: $0, before: start) { $0.kind == .ready } }
-        // Workers that used the previous output of this manifold had to end before it could start again. If some of
-        // them ended at the time of this start, the start had waited for them.
+        // Find the dependents that this start has waited for. A manifold can start again only after the workers that
+        // used its previous output have ended. So a dependent that ended exactly at the time of the start has delayed
+        // it.
         let released = self.machine.nodes[id].dependents
             .compactMap { self.last(of: $0.manifold, before: start, where: \.isEnd) }
             .filter { self.transitions[$0].at == at }

@@ -41,12 +41,13 @@ package protocol EngineAddress: ParsableArguments, Sendable {
     /// The options that select the same agent in the journal.
     associatedtype Unit: JournalUnit
 
-    /// Whether the commands that start or stop a worker wait for the outcome. For a controller they cannot wait,
-    /// because they may stop the API server through which they would learn the outcome.
+    /// Whether the commands that start or stop a worker wait for the outcome. They cannot wait if they address a
+    /// controller (`holdfastd`). The stopped worker could be the controller's API server, through which the command
+    /// would learn the outcome.
     static var waitsForOutcomes: Bool { get }
 
-    /// Calls a method of the engine. Returns the JSON text of the result, and the agent's address if the output should
-    /// begin with it.
+    /// Calls a method of the engine, and returns the JSON text of the result. Also returns the agent's address if the
+    /// command should print that address before the result.
     func call(_ method: String, _ parameters: [String: String]) async throws -> (result: [UInt8], address: String?)
 }
 

@@ -15,7 +15,8 @@ package protocol JournalUnit: ParsableArguments, Sendable {
     /// The unit to show, such as `shop.service`. Nil selects all units in which the agent has run.
     var unit: String? { get }
 
-    /// Calls `AgentMethod.logs`. Returns nil if the command must read the journal without asking an agent.
+    /// Asks the running agent for its recent log lines (`AgentMethod.logs`). Returns nil if the command must read the
+    /// journal without asking an agent.
     func recentLines(_ parameters: [String: String]) async throws -> RecentLines?
 }
 
@@ -161,8 +162,8 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
                 matches.append([agentField: Unit.program, "WORKER": worker, unitField: unit].compactMapValues(\.self))
             }
         }
-        // The journal can match only whole values. If no entry has exactly this worker name, the name may be the first
-        // part of names such as `NAME/a`. In that case, read the entries of all workers, and filter them here.
+        // `worker` may be a prefix of names such as `NAME/a`, but the journal can match only whole values. So if no
+        // entry has exactly this worker name, read the entries of all workers, and filter them here.
         if try await JournalQuery(matching: matches).last(1).isEmpty {
             for index in matches.indices { matches[index]["WORKER"] = nil }
         }
@@ -246,8 +247,8 @@ extension JournalEntry {
     fileprivate var message: String { self["MESSAGE"] ?? "" }
     fileprivate var isFromSystemd: Bool { self["_PID"] == "1" || self["_SYSTEMD_USER_UNIT"] == "init.scope" }
     fileprivate var processField: String { self["SYSLOG_PID"] == nil ? "_PID" : "SYSLOG_PID" }
-    /// The systemd unit that the entry is about. Other programs can log under the agent's name, but they cannot fake
-    /// the name of a system unit.
+    /// The systemd unit that the entry is about. It identifies the source more reliably than the program name: other
+    /// programs can log under the agent's name, but they cannot fake the name of a system unit.
     fileprivate var unit: String {
         let prefix = self.isFromSystemd ? "" : "_SYSTEMD_"
         return self["\(prefix)USER_UNIT"] ?? self["\(prefix)UNIT"] ?? "unknown"

@@ -40,8 +40,9 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
         }
         let start = selection.isEmpty ? "" : "run 'start \(selection.joined(separator: " "))' in that stack, or "
         let remedy = folder == nil ? nil : "\(start)stop that agent first"
-        // If a systemd service already runs the same workers, try to take that service's lock, so that this second
-        // agent fails to start. The directory with the lock file exists only while the service runs.
+        // Prevent a second agent for workers that a systemd service already runs. To do so, try to take the service's
+        // lock, which fails while the service holds it. The directory with that lock file exists only while the service
+        // runs.
         if self.socket == nil, let other = folder == nil ? sockets.service : await sockets.runningAgent(stack: folder),
             access("\(other).lock", W_OK) == 0
         {
@@ -79,7 +80,8 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
     /// above it. If there is no such folder, returns the socket of the systemd service. Prints the choice to standard
     /// error.
     ///
-    /// `owner` is set if the socket was found among those of another user. The agent must then run as that user.
+    /// If the socket belongs to the agent of another user, `owner` is the id of that user. The caller must then check
+    /// that the agent really runs as this user.
     private static func findAgent() async throws -> (path: String, owner: uid_t?)? {
         let folder = Program.nearestStack
         func announce(_ folder: String?, _ owner: String = "") {
@@ -94,8 +96,9 @@ struct SocketAddressOption<Program: Agent>: EngineAddress {
             return (path, nil)
         }
         guard Program.runsStack else { return nil }
-        // On a host with systemd, a command outside any stack's folder is meant for the service. If the service is
-        // down, do not send the command to an agent of another user instead.
+        // Choose the folders for which to look for an agent of another user, in case no nearby folder declares
+        // programs. On a host with systemd, there are none. The command is then meant for the systemd service, and must
+        // not reach another user's agent just because the service is down.
         let withoutFile: [String?] = access("/run/systemd/system", F_OK) == 0 ? [] : Program.enclosingFolders + [nil]
         if let other = await Program.sockets.agentOfOtherUser(stacks: folder.map { [$0] } ?? withoutFile) {
             announce(other.folder, " of user \(other.user)")
@@ -137,8 +140,8 @@ struct LogsOption<Program: Agent>: JournalUnit {
 }
 
 extension Agent {
-    /// A directory that systemd names in an environment variable. Nil if this process has inherited the variable from
-    /// another service.
+    /// Returns the directory that systemd has set for this agent in an environment variable, such as
+    /// `RUNTIME_DIRECTORY`. Nil if this process has only inherited the variable from another service.
     static func serviceDirectory(_ variable: String) -> String? {
         ProcessInfo.processInfo.environment[variable]?.split(separator: ":").map(String.init).first {
             $0.contains("/\(Self.name)")

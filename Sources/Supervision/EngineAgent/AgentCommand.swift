@@ -137,8 +137,8 @@ extension Agent {
     static var advancedVisibility: ArgumentVisibility { Self.runsStack ? .hidden : .default }
 }
 
-/// Makes a path absolute without resolving symbolic links. If the user has entered the current folder through a link,
-/// such as `current`, the result contains that link.
+/// Makes a path absolute without resolving symbolic links. If the user has entered the working directory through a
+/// symbolic link, such as a link named `current`, the result still contains that link.
 private func absolutePath(_ path: String) -> String {
     guard !path.hasPrefix("/") else { return path }
     let real = FileManager.default.currentDirectoryPath

@@ -3,11 +3,12 @@ import HoldfastUtilities
 
 /// What `systemctl status` and `/health` say about the workers of an agent.
 package struct AgentHealth: Sendable {
-    /// Whether the agent has finished starting. Each essential worker must be ready, or wait on purpose as a standby,
-    /// or be down because it or a worker that it needs is parked.
+    /// Whether the agent has finished starting. For this, each essential worker must be in one of three states: it is
+    /// ready, it waits on purpose as a standby, or it is down because of a park. The parked worker can be the essential
+    /// worker itself, or a worker that it needs.
     package let isReady: Bool
-    /// Whether each essential worker is ready, or waits on purpose as a standby. If `holdfast-agent` has no essential
-    /// programs, this applies to all programs that should run.
+    /// Whether each essential worker is ready, or waits on purpose as a standby. If none of the programs of
+    /// `holdfast-agent` is marked as essential, all programs that should run must meet this condition.
     let isHealthy: Bool
     /// The first part of the status line, before `cause`. The program that uses this type can replace it with its own
     /// text.
@@ -52,8 +53,8 @@ extension Engine {
         let own = essential?.flatMap { self.names(matching: $0) } ?? self.essentialByDefault(installed)
         let programs = plugins?.essentialWorkers.filter { !unrequested.contains($0) } ?? []
         let counted = programs.isEmpty && runsStack ? installed.map(\.name) : programs
-        // Find the programs that have been ready for less than a second. A program without a health check counts as
-        // ready once it starts, even if it then always fails at once.
+        // Find the programs that have been ready for less than a second. It is too early to count them as healthy: a
+        // program without a health check is ready as soon as it starts, even if it always fails a moment later.
         let justStarted = Set(
             installed.filter { ($0.generation == 1 || $0.attempt > 1) && $0.readyForMilliseconds ?? .max < 1_000 }.map(
                 \.name

@@ -68,7 +68,8 @@ package struct AgentProcess: Sendable {
     /// Sets how the process reacts to signals until the engine runs. `init` calls this, but a program can do so
     /// earlier.
     package static func prepareSignals() {
-        // There is nothing to reload or to shut down yet.
+        // The engine does not run yet, so there is nothing to reload or to shut down. Ignore SIGHUP, and exit at once
+        // on the other signals.
         signal(SIGHUP, SIG_IGN)
         for number in [SIGTERM, SIGINT, SIGQUIT] { signal(number) { _ in _exit(0) } }
         // If the journal stops, writing to standard error raises SIGPIPE, which must not end the agent.
@@ -79,8 +80,8 @@ package struct AgentProcess: Sendable {
         if ServiceNotifier().watchdogTimeout != nil { holdfast_handle_crashes() }
     }
 
-    /// Turns off the log of libdispatch. It uses `syslog`, which blocks while the journal does not read. See
-    /// findings/dispatch-thread-priority.sh.
+    /// Turns off the log of libdispatch. That log uses `syslog`, which blocks while journald is not reading messages.
+    /// See findings/dispatch-thread-priority.sh.
     package static func silenceDispatch() { setenv("LIBDISPATCH_LOG", "NO", 0) }
 
     /// Reads the settings with which the agent starts, and sets the log level.

@@ -54,8 +54,9 @@ struct AgentRequests: Sendable {
             }
         case .logs:
             let worker = parameters["name"]?.string
-            // Call `why` only to reject the name of an unknown worker. Skip this check if the agent logs to the
-            // journal, which can also have the lines of workers that no longer exist.
+            // Reject the name of an unknown worker. The engine method `why` throws an error for such a name, and its
+            // result is not needed. Skip this check if the agent logs to the journal, because the journal can also have
+            // the lines of workers that no longer exist.
             if worker != nil, !self.sink.usesJournal {
                 _ = try await agent.control.call(EngineMethod.why.rawValue, parameters: parameters.serialized)
             }

@@ -13,8 +13,9 @@ struct StackLocation {
 
 /// Locates the control sockets of all running copies of one agent program.
 ///
-/// An agent outside a service has its socket in a directory that only its user can access. The socket's name is derived
-/// from the folder of its stack, and the link `NAME.socket.file` leads to the stack's file.
+/// An agent that does not run as a systemd service has its socket in a directory that only its user can access. The
+/// socket's name is derived from the folder of the file that declares the agent's programs. A symbolic link
+/// `NAME.socket.file` next to the socket leads to that file.
 struct AgentSockets {
     let program: String
 
@@ -27,8 +28,9 @@ struct AgentSockets {
     /// The directories in which a user's agents may have their sockets, in order of preference. There are several,
     /// because a cron job has no `XDG_RUNTIME_DIR`, and a read-only container can often write only to /dev/shm.
     func directories(of user: uid_t = geteuid()) -> [String] {
-        // The containers of a Kubernetes pod share /dev/shm, but the same path can mean different folders in each of
-        // them. So the directory's name includes the container's mount namespace.
+        // Include the id of the container's mount namespace in the name of the directory in /dev/shm. The containers of
+        // a Kubernetes pod share /dev/shm. Without the id, their agents could get the same socket name, because the
+        // same path can mean a different folder in each container.
         var mounts = stat()
         let container = stat("/proc/self/ns/mnt", &mounts) == 0 ? "-\(mounts.st_ino)" : ""
         let name = "\(self.program)-\(user)"
@@ -50,8 +52,9 @@ struct AgentSockets {
         "\(directory)/\(folder.map { String(PluginFile.checksum(of: Array($0.utf8)), radix: 36) } ?? "engine").socket"
     }
 
-    /// Returns the possible socket paths of a user's agents for `folder`. An agent matches if its stack file was in
-    /// this folder when it started, or is there now because a symbolic link has changed.
+    /// Returns the possible socket paths of a user's agents that run the programs declared in `folder`. An agent
+    /// matches if its program file was in this folder when the agent started. It also matches if the file's path leads
+    /// to this folder now, because a symbolic link has changed.
     private func sockets(of user: uid_t, stack folder: String?) -> [String] {
         self.directories(of: user).filter { Self.isPrivate($0, to: user) }.flatMap { directory in
             let links = ((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []).filter {
@@ -67,8 +70,8 @@ struct AgentSockets {
         return realPath(of: URL(filePath: file).deletingLastPathComponent().path)
     }
 
-    /// Whether the current user runs an agent for the programs in this folder, or has done so earlier and the file that
-    /// declared them still exists. That file can have any name.
+    /// Whether the current user runs an agent for the programs in this folder. Also true if the user has run such an
+    /// agent earlier, and the file that declared its programs still exists. That file can have any name.
     func hasStack(in folder: String) -> Bool {
         self.sockets(of: geteuid(), stack: folder).contains { access($0, F_OK) == 0 || access("\($0).file", F_OK) == 0 }
     }

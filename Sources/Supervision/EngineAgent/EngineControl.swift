@@ -23,11 +23,11 @@ package struct EngineControl: Sendable {
     package var faults: FaultHistory?
     /// The plugins, if the agent has a directory for them.
     package var plugins: ExternalWorkers?
-    /// The workers that only observe other workers. Their many inputs would clutter the output of `engine graph`, so it
-    /// shows them only if they fail, or if the user asks for them.
+    /// The workers that only observe other workers. They have so many inputs that they would clutter the output of
+    /// `engine graph`. So that command shows them only if they fail, or if the user asks for them.
     package var observers: Set<String> = []
-    /// Whether `engine bounce` (restart) also starts a worker that an operator has parked (stopped). If false, as in a
-    /// controller, the command is rejected for such a worker.
+    /// Whether `engine bounce` (restart) also starts a worker that an operator has parked (stopped). If false, the
+    /// command is rejected for such a worker. It is false in a controller (`holdfastd`).
     var bounceStartsParkedWorker = false
 
     var runsStack: Bool { self.plugins?.stack != nil }

@@ -79,8 +79,8 @@ struct EngineSocket: Sendable {
         } else if events >= 0 {
             close(events)
         }
-        // Fall back to polling. The user may have reached the limit of inotify, or the event may have been for another
-        // attribute.
+        // Poll until the socket file is gone. The file can still exist here for two reasons: inotify could not be used,
+        // for example because the user has reached its limit, or inotify has reported a change other than the removal.
         while access(self.path, F_OK) == 0 { try await EngineClock.real.sleep(for: .seconds(1)) }
     }
 

@@ -62,8 +62,8 @@ extension ExternalWorkers {
             for (name, version) in self.versions {
                 guard let plugin = version.sharedObject else { continue }
                 do { self.versions[name]?.graph = try graph(plugin, name) } catch {
-                    // If a version of the plugin already runs, fail the whole reload instead of rejecting only this
-                    // plugin. Otherwise, its old workers would keep running with the new settings.
+                    // If a version of the plugin already runs, make the whole reload fail. Rejecting only this plugin
+                    // would leave its old workers running with the new settings.
                     guard self.previous[name] == nil else { throw error }
                     self.reject(name, PluginRejection(plugin: name, reason: .entryFailed("\(error)")))
                 }
@@ -103,8 +103,8 @@ extension ExternalWorkers {
             if !self.refused.isEmpty { throw ConfigurationError(self.refused.map(\.reason).joined(separator: "\n")) }
         }
 
-        /// Accepts as many new or changed plugins as possible, and rejects those for which `problem` still reports a
-        /// conflict.
+        /// Accepts as many new or changed plugins as possible, and rejects the rest. `problem` checks a set of plugins,
+        /// and returns an error if they conflict.
         private mutating func rejectConflicts(_ problem: ([String: Version]) async -> InstallError?) async {
             guard await problem(self.versions) != nil else { return }
             var accepted = self.previous.filter { self.versions[$0.key] != nil }

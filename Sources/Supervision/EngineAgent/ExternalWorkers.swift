@@ -54,10 +54,12 @@ package struct ExternalWorkers: Sendable {
 
     var warnings: [String] { self.current.warnings + self.current.missingParts }
 
-    /// The status for the agent's exit, if a program with `ends-stack` determines it.
+    /// The status with which the agent must exit, if a program with the key `ends-stack` determines it. The end of such
+    /// a program shuts the agent down.
     var exitStatus: Int32? {
-        // If the user has selected a program with `ends-stack`, and the agent stops before that program has ended by
-        // itself, exit with a failure. For example, interrupted tests have not passed.
+        // The user may have selected a program whose end shuts the agent down (`ends-stack`), such as a test run. If
+        // the agent stops before that program has ended by itself, exit with a failure, because interrupted tests have
+        // not passed.
         let wasInterrupted = self.current.versions.values.flatMap(\.programs).contains {
             $0.declaration.endsStack && self.stack?.selection.contains($0.name) == true
         }

@@ -17,8 +17,8 @@ struct FaultRecord: Codable, Equatable, Sendable {
     private static let windowSeconds = 600.0
 
     private var crashes: [Crash] = []
-    /// For each worker or plugin, the number of the last crash before an operator resumed the worker or the plugin's
-    /// file changed. Crashes up to this number no longer count.
+    /// Marks the crashes that no longer count, for each worker or plugin. The value is the number of the last such
+    /// crash. It is set when an operator resumes the worker, or when the plugin's file changes.
     private var cleared: [String: Int] = [:]
     private var pluginVersions: [String: UInt64] = [:]
     /// When an operator has parked each worker. A name that ends with a slash stands for all workers whose names begin
@@ -29,8 +29,8 @@ struct FaultRecord: Codable, Equatable, Sendable {
         self.crashes.append(
             Crash(number: (self.crashes.last?.number ?? 0) + 1, time: time, worker: worker, plugin: plugin)
         )
-        // Remove old crashes of the same worker or plugin first. Otherwise, they could push out the crashes that keep
-        // other workers in quarantine.
+        // To make room, first remove old crashes of the same worker or plugin. If the oldest crashes overall were
+        // removed instead, one worker could push out the crashes that keep other workers in quarantine.
         let same = self.crashes.indices.filter {
             self.crashes[$0].worker == worker && self.crashes[$0].plugin == plugin
         }

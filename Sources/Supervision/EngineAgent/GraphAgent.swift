@@ -36,7 +36,8 @@ struct GraphAgent<Program: Agent>: Supervised {
     ) async throws {
         (self.options, self.address, self.process) = (options, address, process)
         (self.location, self.selection) = (options.settings.stackLocation, selection)
-        // An agent can run without its default socket, for example in a read-only container.
+        // Continue without a control socket if the default socket cannot be created, for example in a read-only
+        // container. If the user has named a socket, the error is thrown.
         do {
             _ = try await address.lock(self.location, selection: selection)
         } catch is ConfigurationError where address.socket == nil {}

@@ -61,8 +61,8 @@ struct MonitorPages: Sendable {
         let all = await focus == nil ? self.engine.report() : self.engine.detailedReport(within: .seconds(1))
         let health = await self.engine.health(all, essential: self.essentialWorkers, plugins: self.plugins)
         var (report, explanation) = (all.foldingPrefixes(except: focus), "")
-        // A name that ends with a slash is a group of workers, which the overview normally shows as one row. Its page
-        // only expands that group, so it needs no explanation.
+        // Explain the state of the selected worker. Skip this if the name ends with a slash. Such a name is a prefix,
+        // whose workers the overview normally folds into one row, and its page only unfolds that row.
         if let focus, !focus.hasSuffix("/") {
             explanation =
                 "<h2>\(focus.escapedForMarkup)</h2><pre>\(try await self.engine.why(focus).text.escapedForMarkup)</pre>"

@@ -78,8 +78,9 @@ extension stat {
     /// Describes why other users can change the file, for example because of its permissions. Nil if only the current
     /// user and root can change it.
     fileprivate func writableByOthers(at path: String) -> String? {
-        // Accept a read-only mount, because container platforms mount configuration read-only with any owner and mode.
-        // This does not apply in a systemd unit, whose sandbox can make a mount read-only for this process alone.
+        // Accept a file on a read-only mount, whatever its owner and mode are, because container platforms mount
+        // configuration files that way. Do not rely on this inside a systemd unit. Its sandbox can make a mount
+        // read-only for this process alone, while other processes can still write to it.
         var mount = statvfs()
         if getenv("INVOCATION_ID") == nil, statvfs(path, &mount) == 0, mount.f_flag & UInt(ST_RDONLY) != 0 {
             return nil

@@ -8,8 +8,9 @@ import Logging
 struct SystemdReporter: Sendable {
     /// While workers start or stop, the agent repeatedly asks systemd to extend its timeout by this time.
     private static let extraTime = Duration.seconds(30)
-    /// Multiplied by the number of workers, this is the pause between two reports of the engine. A report takes longer
-    /// with more workers, so a large agent creates reports less often. With 10,000 workers, its status can be 3 s old.
+    /// The pause between two reports of the engine is this time multiplied by the number of workers. A report takes
+    /// longer with more workers, so a large agent creates reports less often. With 10,000 workers, the status that
+    /// systemd shows can be 3 s old.
     private static let pausePerWorker = Duration.microseconds(300)
 
     let agent: any Supervised
@@ -25,9 +26,9 @@ struct SystemdReporter: Sendable {
         self.agent.control.runsStack ? StackProgress(logger: self.logger) : nil
     }
 
-    /// Starts the tasks that report to systemd, which run until the process ends. The engine's thread wakes them, so
-    /// they send nothing while that thread is blocked. Their errors are ignored, because they throw only if they are
-    /// cancelled.
+    /// Starts the tasks that report to systemd and that run until the process ends. These tasks are woken by the
+    /// engine's thread, so they send nothing while that thread is blocked. Their errors are ignored, because the tasks
+    /// throw only if they are cancelled.
     func start() {
         Task(executorPreference: Engine.threads) { try? await self.reportStatus() }
         Task(executorPreference: Engine.threads) { try? await self.reportStop() }

@@ -71,8 +71,8 @@ struct UnitCommand<Program: Agent>: ParsableCommand {
                 "this unit has a temporary user and a sandbox. If programs have the key \"user\", add --user root --no-sandbox"
             )
         }
-        // Omit `User=root`, which is the default anyway. With that line and a filter for system calls, systemd 257
-        // removes CAP_SETUID.
+        // Omit `User=root`, which is the default anyway. If a unit has both that line and a filter for system calls,
+        // systemd 257 removes the capability CAP_SETUID, which the agent needs to start programs as other users.
         var settings =
             self.userUnit || self.sandbox == .keepingPrivileges
             ? [] : [self.user.map { "User=\($0)" } ?? "DynamicUser=yes"]

@@ -42,8 +42,8 @@ struct GuardStarter {
         Self.fillRuntimeCaches()
     }
 
-    /// Runs a guard's code once before the first fork. The first use of a type fills caches of Swift's runtime, and the
-    /// guards then share that memory.
+    /// Runs the code of a guard process once, before the first guard is forked. The first use of a type fills caches in
+    /// Swift's runtime. If these caches are filled before the fork, all guards share their memory.
     private static func fillRuntimeCaches() {
         // No program has an empty name, so this runs a guard's code without starting anything.
         let launch = Launch(
@@ -92,8 +92,8 @@ struct GuardStarter {
         let (socket, output, errors) = attachments.descriptors
         defer { for stream in [output, errors] { close(stream) } }
         let launch = try? JSONDecoder().decode(Launch.self, from: Data(request))
-        // If the descriptors are missing from the request, report "too many open files". The kernel drops a message's
-        // descriptors if the receiver has reached that limit.
+        // If the request has arrived without its file descriptors, report the error "too many open files". That is the
+        // cause, because the kernel drops a message's descriptors if the receiver has reached its limit of open files.
         errno = EMFILE
         switch errors < 0 ? -1 : holdfast_fork() {
         case 0:
@@ -115,7 +115,8 @@ struct GuardStarter {
         holdfast_set_name(Self.guardName)
         dup2(output, STDOUT_FILENO)
         dup2(errors, STDERR_FILENO)
-        // Let the program open its pipes as /dev/stdout and /dev/stderr after it has changed its user.
+        // Make the output pipes accessible to all users. The program may run as another user, and must still be able to
+        // open them as /dev/stdout and /dev/stderr.
         for stream in [output, errors] where isatty(stream) == 0 { fchmod(stream, 0o666) }
         var agent = MessageSocket(closeDescriptors(except: socket))
         // Standard input is a pipe that the guard keeps open, because some file watchers exit at the end of their
@@ -127,8 +128,9 @@ struct GuardStarter {
             close(input[0])
         }
         GuardedProgram.run(launch, supervisor: &agent) { program in
-            // Do not run the program if this guard's parent, the starter process, has ended. If the guard were then
-            // killed, nothing would end the program. The agent restarts the program under a new starter.
+            // Stop the program if this guard's parent, the starter process, has ended. Without the starter, nothing
+            // would end the program if the guard were killed too. The agent then restarts the program under a new
+            // starter.
             guard getppid() != starter else { return }
             program.fail("\(launch.executable) was stopped, because the process \(HOLDFAST_GUARD_STARTER) was killed")
         }

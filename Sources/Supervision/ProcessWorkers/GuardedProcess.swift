@@ -119,8 +119,9 @@ final class GuardedProcess: Sendable {
                 setter.update { $0.apply(report, now: .sinceBoot()) }
             }
             if state.current.outcome == nil {
-                // The guard process was killed. Its parent, the starter, normally cleans up then. Do so here too, in
-                // case the starter was also killed.
+                // There is no outcome, so the program's guard process was killed. Normally the guard's parent
+                // (`GuardStarter`) then cleans up after the program. Clean up here too, in case that parent was also
+                // killed.
                 if let id = state.current.id { Glibc.kill(-id, SIGKILL) }
                 program.service().floatingAddress?.remove()
                 NotifySocket.remove(state.current.notifySocket)

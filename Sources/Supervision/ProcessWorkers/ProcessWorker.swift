@@ -19,8 +19,8 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
     private let timeToFail: Duration
     private let waitsForReady: Bool
     private let isJob: Bool
-    /// Whether the program has a probe or a floating address. As in `lease run`, such a program should never end by
-    /// itself.
+    /// Whether the program counts as a service, because it has a probe (a health check) or a floating IP address. A
+    /// service should never end by itself. The command `lease run` uses the same rule.
     private let isService: Bool
     private var hasWatchdog = false
     private let process = Locked<GuardedProcess?>(nil)
@@ -54,7 +54,8 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
     private func runProgram(_ context: WorkerContext) async throws {
         guard let acquire = self.program.acquirePermit else { return try await self.supervise(context) }
         let request = PermitRequest(timeToFail: self.timeToFail, hostProblem: { self.program.hostProblem }) {
-            // Each host must run a job itself, so a job that waits for its lease does not count as healthy.
+            // Waiting for a lease that another host holds is normally a healthy standby state. For a job it is not,
+            // because each host must run the job itself.
             context.waits(for: $0, onPurpose: $1 && !self.isJob)
         }
         let permit = try await context.untilDraining {
@@ -114,8 +115,8 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
         // the engine's stop request, which comes after the dependents have stopped.
         if process.state.current.isLate { await context.stop.wait() }
         // If the program has ended unexpectedly, record a failure for its lease, so that other hosts get the lease
-        // first. The engine does not always do so itself: it sees no failure if the program's exit ends a batch or
-        // shuts the agent down.
+        // first. The engine does not record this failure in all cases. It does not treat the exit as a failure if the
+        // exit ends a batch of work or shuts the agent down.
         if !context.stop.isDraining, status != 0 || self.isService { context.stop.followsFailure = true }
         if self.isJob || self.program.onExit != nil, let hint = process.backgroundHint {
             context.logger.warning("it has \(hint)")

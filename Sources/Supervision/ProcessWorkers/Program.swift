@@ -115,7 +115,8 @@ public struct Program: Sendable {
         return "it " + self.service().explain(cause) { self.isFromFile ? $0 : properties[$0] ?? $0 }
     }
 
-    /// Throws if the program could not run on this host. Such a host must not take the lease from another host.
+    /// Throws if the program could not run on this host. This is checked before the program claims its lease, because a
+    /// host that cannot run the program must not take the lease from another host.
     func checkBeforeClaim() throws {
         if let (option, text) = self.service().problem() { throw ProgramError(description: "the \(option) \(text)") }
         guard self.acquirePermit != nil else {
@@ -212,8 +213,8 @@ public struct Program: Sendable {
                 try await Permits.$current.withValue(.current.adding(own: coverage)) { try await run(own: permit) }
             )
         } catch { result = .failure(error) }
-        // Count only an error with an exit status as a failure. If the program was stopped because its lease was
-        // ending, the error has no status.
+        // Record a failure for the lease only if the error has an exit status. An error without a status is not
+        // counted, because the program may just have been stopped when its lease was ending.
         let hasFailed = if case .failure(let error as ProgramError) = result { error.status != nil } else { false }
         await coverage.end(hasFailed: hasFailed)
         return try result.get()

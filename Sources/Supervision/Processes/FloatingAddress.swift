@@ -6,8 +6,9 @@ import HoldfastUtilities
 /// An IPv4 or IPv6 address that is assigned to a host only while that host runs a program under a lease. The methods
 /// can block.
 package struct FloatingAddress: Codable, Sendable {
-    /// The longest lifetime of the address, in seconds. It must be short, because the kernel does not count the time
-    /// while the host is suspended.
+    /// The longest lifetime that the address gets at each renewal, in seconds. The kernel removes the address when its
+    /// lifetime is over. The lifetime must be short, because the kernel does not count the time while the host is
+    /// suspended.
     private static let longestLifetime: Int64 = 5
 
     private let text: String
@@ -80,8 +81,8 @@ package struct FloatingAddress: Codable, Sendable {
     }
 }
 
-/// Keeps renewing a floating address in a program's guard process. It uses another thread, because the guard must stop
-/// the program on time, and so must not wait for the kernel's network lock.
+/// Keeps renewing a floating IP address from inside a program's guard process. The renewals run on another thread,
+/// because they can block on the kernel's network lock, and the guard must always be able to stop the program on time.
 struct AddressKeeper {
     private static let announcementCount = 3
 
@@ -92,7 +93,8 @@ struct AddressKeeper {
     private var deadline: Uptime
     private var isRemoved = false
 
-    /// Adds the address. This starts no thread, so the guard can still fork.
+    /// Adds the address to the network device. This initializer starts no thread, so that the guard process can still
+    /// fork safely afterwards.
     init(_ address: FloatingAddress, until deadline: Uptime) throws(LaunchError) {
         (self.address, self.deadline) = (address, deadline)
         // Remove the address first, because another program may have added it permanently, without a lifetime.

@@ -89,8 +89,9 @@ package struct GuardedProgram {
             }
         case .received(let number, let isForGroup):
             let isStop = number == SIGTERM || number == self.rules.options.signal && !isForGroup
-            // If the first process has exited with 0 and the signal now interrupts its background jobs, report the
-            // signal. The status 0 would suggest that the whole command has succeeded.
+            // The program's first process may already have exited with 0 while its background jobs still run. If this
+            // signal interrupts those jobs, report the signal as the outcome. The status 0 would suggest that the whole
+            // command has succeeded.
             if isStop || number == SIGINT, self.outcome.termination == .exited(0) {
                 self.outcome.termination = .signalled(number)
             }
@@ -98,7 +99,8 @@ package struct GuardedProgram {
         }
     }
 
-    /// Passes a signal on to the processes that would have received it without `lease run`.
+    /// Forwards a signal that the command `lease run` has received. The signal goes to the processes that would have
+    /// received it if the user had started the program directly.
     private mutating func pass(_ number: Int32, isForGroup: Bool) {
         let isInterrupt = [SIGINT, SIGQUIT, SIGABRT].contains(number)
         let isForAll = isInterrupt && (isForGroup || self.rules.options.signalsAll)
@@ -109,8 +111,8 @@ package struct GuardedProgram {
                 kill(process.id, number)
             }
         }
-        // Make sure that background jobs are stopped if the interrupt ends the script. The shell does not end these
-        // jobs, and they ignore SIGINT.
+        // Record the interrupt, so that the script's background jobs are stopped if the interrupt ends the script. They
+        // would keep running otherwise, because they ignore SIGINT and the shell does not end them.
         if isInterrupt { self.handle(.interrupted) }
     }
 
@@ -194,13 +196,14 @@ package struct GuardedProgram {
             return
         }
         self.address?.beginRemoval()
-        // Kill the known processes before searching for others. A search is slow while these processes compete with the
-        // guard for the processor.
+        // First kill the processes that earlier searches have found, and only then search for others. A search is slow
+        // while the program's processes compete with this guard process for the processor.
         var killedGroups: Set<pid_t> = []
         if !exchange(&self.hasKilledKnown, with: true) {
             if self.outcome.termination == nil { self.killWithGroup(self.firstProcess, &killedGroups) }
             if let known = self.known { self.killAll(known.existing, &killedGroups) }
-            // Search soon, to notice processes of other users, which the guard cannot kill.
+            // Request another search soon. It finds the program's processes that run as other users, which this guard
+            // process cannot kill.
             self.known?.requestSearch()
         }
         self.killAll(ProcessTree(), &killedGroups)

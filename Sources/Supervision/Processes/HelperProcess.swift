@@ -16,7 +16,7 @@ package func startOwnProgram(as name: String, passing descriptor: Int32) -> pid_
     sigfillset(&signals)
     posix_spawnattr_setsigmask(&attributes, &signals)
     posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK))
-    // This clears `FD_CLOEXEC` in the new process.
+    // Duplicating the descriptor onto itself clears its `FD_CLOEXEC` flag, so that the new process inherits it.
     posix_spawn_file_actions_adddup2(&actions, descriptor, descriptor)
     let arguments = [strdup(name), strdup("\(descriptor)"), nil]
     let error = posix_spawn(&process, "/proc/thread-self/exe", &actions, &attributes, arguments, environ)
@@ -32,7 +32,8 @@ package func socketPair(keepsMessagesApart: Bool = false) -> (own: Int32, other:
     var ends: [Int32] = [0, 0]
     let type = keepsMessagesApart ? SOCK_SEQPACKET : SOCK_STREAM
     guard socketpair(AF_UNIX, Int32(type.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0 else { return nil }
-    // Avoid the numbers of the standard streams, which are free if the user has closed them.
+    // Move the sockets to descriptor numbers above 2. If the user has closed a standard stream, a new socket can get
+    // the number of that stream.
     let moved = ends.map { $0 > STDERR_FILENO ? $0 : fcntl($0, F_DUPFD_CLOEXEC, 3) }
     for end in ends where end <= STDERR_FILENO { close(end) }
     return (moved[0], moved[1])

@@ -5,10 +5,10 @@ import HoldfastUtilities
 /// The processes of a program that its guard process has found in the latest search of `/proc`. With this list, the
 /// guard can kill them at a deadline without searching first.
 ///
-/// A search takes time in proportion to the number of processes, and the guard competes with these processes for the
-/// processor.
+/// Searching at the deadline could be too slow. A search takes time in proportion to the number of processes, and the
+/// guard competes with these processes for the processor.
 struct KnownProcesses {
-    /// The pause after a search is this many times as long as the processor time of the search.
+    /// The pause after a search is at least the processor time of that search, multiplied by this factor.
     private static let pauseFactor = 300
     /// The guard handles its events at least this often during a search.
     private static let longestStep = Duration.milliseconds(2)
@@ -17,7 +17,7 @@ struct KnownProcesses {
     /// process after the original one has ended.
     private var processes: [pid_t: (process: Descendant, descriptor: Int32)] = [:]
     private var search: (tree: ProcessTree, found: [Descendant], processorTime: Duration)?
-    /// Most programs start their processes early, so the first searches are more frequent.
+    /// The pauses between searches. They begin short and then grow, because most programs start their processes early.
     private var pauses = ExponentialBackoff(first: .milliseconds(20), longest: .milliseconds(500))
     /// When the caller should call `continueSearch`.
     private(set) var nextSearch = Uptime.sinceBoot() + .milliseconds(10)
@@ -32,7 +32,7 @@ struct KnownProcesses {
         setrlimit(Int32(RLIMIT_NOFILE.rawValue), &files)
     }
 
-    /// Makes the next search begin without a pause, also if another one is in progress.
+    /// Makes the next search begin without a pause. If a search is in progress, the next one begins right after it.
     mutating func requestSearch() {
         self.isSearchRequested = true
         self.nextSearch = .zero
@@ -78,8 +78,9 @@ struct KnownProcesses {
             if Self.exists(known.descriptor) { return self.processes[process.id] = (process, known.descriptor) }
             close(known.descriptor)
         }
-        // Use at most half of the allowed file descriptors, because searches need some too. A process without a
-        // descriptor is still killed, with its process group or when a search finds it.
+        // Keep descriptors for processes only up to half of the limit of open files, because searches need descriptors
+        // too. A process that is not remembered here is still killed, either with its process group or when a search
+        // finds it.
         guard self.processes.count < sysconf(Int32(_SC_OPEN_MAX)) / 2 else { return }
         let descriptor = holdfast_open_process(process.id)
         if descriptor >= 0 { self.processes[process.id] = (process, descriptor) }

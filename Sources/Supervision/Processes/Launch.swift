@@ -115,8 +115,9 @@ package struct Launch: Codable, Sendable {
             setenv("PWD", FileManager.default.currentDirectoryPath, 1)
         }
         for name in Self.supervisorVariables { unsetenv(name) }
-        // Name the guard as the unit's main process, so that a `lease run` inside the program does not take that role.
-        // It would otherwise report the program as ready while it only waits for its lease.
+        // Declare this guard process as the main process of the systemd unit, so that a `lease run` inside the program
+        // does not act as the main process. If it did, it would report the program as ready while it is still waiting
+        // for its lease.
         setenv("SYSTEMD_EXEC_PID", "\(getpid())", 1)
         if let mask = isolation.fileMask { umask(mask) }
         if let limit = isolation.fileLimit {
@@ -135,7 +136,7 @@ package struct Launch: Codable, Sendable {
         setenv("SHELL", user.shell, 1)
         guard user.credentials.user != geteuid() else { return nil }
         for variable in Self.privateVariables { unsetenv(variable) }
-        // Let the program open its pseudo-terminal as /dev/stdout.
+        // Make the program's user the owner of the pseudo-terminal, so that the program can open it as /dev/stdout.
         if isatty(STDOUT_FILENO) == 1 { _ = fchown(STDOUT_FILENO, user.credentials.user, .max) }
         return user
     }
@@ -148,7 +149,8 @@ private struct Account {
     let shell: String
     let credentials: holdfast_credentials
 
-    /// Looks up a name or a number. A number needs no entry in passwd(5), and is then also the id of the only group.
+    /// Looks up a user by name or by numeric id. A numeric id does not need an entry in passwd(5). Without an entry,
+    /// the same number is also used as the id of the user's only group.
     init?(_ text: String) {
         let number = uid_t(text).flatMap { $0 == .max ? nil : $0 }
         if let entry = (getpwnam(text) ?? number.flatMap { getpwuid($0) })?.pointee {

@@ -44,7 +44,8 @@ package struct NotifySocket {
     init?() {
         var isOn: Int32 = 1
         setsockopt(self.descriptor, SOL_SOCKET, SO_PASSCRED, &isOn, socklen_t(MemoryLayout<Int32>.size))
-        // The directories in the environment come last, because other users often cannot enter them.
+        // Try the directories from these environment variables only after /tmp and /dev/shm. The program may run as
+        // another user, who often cannot enter them.
         let own: [String] = ["RUNTIME_DIRECTORY", "TMPDIR"].compactMap { (name: String) in
             getenv(name).map { String(cString: $0) }
         }
@@ -88,16 +89,17 @@ package struct NotifySocket {
     }
 
     private static func isAmong(_ processes: some Sequence<Descendant>, _ sender: holdfast_attachments) -> Bool {
-        // Accept the guard's own process id. As root, `systemd-notify` sends the id of its parent, which can be the
-        // guard.
+        // Accept a message that carries this guard's own process id. When `systemd-notify` runs as root, it sends the
+        // id of its parent process instead of its own, and that parent can be the guard.
         if sender.process == getpid() { return true }
         var users: Set<uid_t?> = [getuid()]
         for process in processes {
             if process.id == sender.process { return true }
             users.insert(process.user)
         }
-        // If the sender has ended, only its user is known. Accept the message if the program has a process of that
-        // user, because such a user could also control the program with signals.
+        // If the sender has already ended, it cannot be found among the program's processes, and only its user is
+        // known. Accept the message if one of the program's processes runs as that user. This is safe, because such a
+        // user could also control the program with signals.
         return sender.process > 0 && kill(sender.process, 0) < 0 && errno == ESRCH && users.contains(sender.user)
     }
 }

@@ -44,8 +44,8 @@ package struct ProcessTree: Sequence, IteratorProtocol {
 
     package static var isAvailable: Bool { access("/proc/thread-self/children", R_OK) == 0 }
 
-    /// The position in the `NSpid` line of `/proc/PID/status` of the process id that is valid in this process's PID
-    /// namespace. That line lists several ids if `/proc` belongs to an outer namespace.
+    /// Which of the ids in the `NSpid` line of `/proc/PID/status` is valid in this process's PID namespace, as an
+    /// index. That line lists several ids for a process if `/proc` belongs to an outer namespace.
     private static let namespaceIndex = Swift.max(ProcessStatus(of: "self")["NSpid"].count - 1, 0)
 
     private let excluded: Set<pid_t>
@@ -53,8 +53,8 @@ package struct ProcessTree: Sequence, IteratorProtocol {
     private let inspectsShells: Bool
     /// The standard input of this process, which the program has inherited.
     private var ownInput: String?
-    /// Whether this process itself looks like a background job. If so, all its descendants look like background jobs
-    /// too.
+    /// Whether the current process itself looks like a shell's background job. If so, all its descendants look like
+    /// background jobs too, so the search cannot tell which of them really are.
     private var isInBackground = false
     /// The folders in `/proc` of the processes that the search has found, beginning with that of this process.
     private var folders: [String] = []
@@ -125,8 +125,8 @@ package struct ProcessTree: Sequence, IteratorProtocol {
         func number(_ key: String) -> pid_t? { status[key].dropFirst(Self.namespaceIndex).first.flatMap { pid_t($0) } }
         var process: Descendant?
         if !isOwn {
-            // Check the parent, because the process may have ended since it was listed, and another one may have its
-            // id.
+            // Accept the process only if this search has also found its parent. The listed process may have ended in
+            // the meantime, and an unrelated process may have reused its id.
             guard let id = Self.namespaceIndex == 0 ? pid_t(folder) : number("NSpid"), id > 0,
                 !self.excluded.contains(id),
                 let parent = status["PPid"].first, self.foundFolders.contains(parent)
@@ -147,9 +147,9 @@ package struct ProcessTree: Sequence, IteratorProtocol {
         if self.inspectsShells {
             let input = try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(folder)/fd/0")
             let ignored = status.signals("SigIgn")
-            // Find out whether the process sleeps, so that a later wake-up can be taken as the sign of a signal. Do not
-            // count a wait for a pipe, because a shell that reads the output of its command also wakes up without a
-            // signal.
+            // Find out whether the process is sleeping. If a sleeping shell wakes up later, it has probably received a
+            // signal. That is not true for a shell that waits on a pipe, because the output of its command wakes it
+            // too. So do not count a wait on a pipe.
             let isWaiting =
                 status["State"].first?.first == "S"
                 && !String(decoding: contents(ofProcFile: "\(folder)/wchan"), as: UTF8.self).contains("pipe")
@@ -160,8 +160,9 @@ package struct ProcessTree: Sequence, IteratorProtocol {
                 pending: status.signals("ShdPnd"),
                 waitCount: isWaiting ? status["voluntary_ctxt_switches"].first.flatMap { Int($0) } : nil
             )
-            // Detect a script's background job (`command &`): it reads from /dev/null, and ignores SIGINT and SIGQUIT.
-            // If the process is a shell, check SIGINT, because many shells always ignore SIGQUIT.
+            // Detect a script's background job (`command &`). Such a job reads from /dev/null, and ignores SIGINT and
+            // SIGQUIT. Usually it is enough to check SIGQUIT. For a shell, check SIGINT instead, because many shells
+            // always ignore SIGQUIT.
             let isInBackground = input == "/dev/null" && ignored.contains(shell == nil ? SIGQUIT : SIGINT)
             if isOwn { (self.ownInput, self.isInBackground) = (input, isInBackground) }
             process?.shell = shell
@@ -215,8 +216,9 @@ package struct ProcessTree: Sequence, IteratorProtocol {
         if let path = Self.program(of: process), !path.hasSuffix("/busybox") {
             return name(in: path.replacing(" (deleted)", with: ""))
         }
-        // Use the command line instead. BusyBox has one executable for all its programs, and the kernel can hide
-        // the executable of another user's process.
+        // The executable does not reveal the name, so take the name from the command line. This is needed for BusyBox,
+        // which has one executable for all its programs. It is also needed if the kernel hides the executable of
+        // another user's process.
         let arguments = contents(ofProcFile: "\(process)/cmdline").split(separator: 0).prefix(2)
         return arguments.map { name(in: String(decoding: $0, as: UTF8.self)) }.first { $0 != "busybox" } ?? ""
     }

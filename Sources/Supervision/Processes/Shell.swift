@@ -40,7 +40,8 @@ struct Shell {
     /// Whether the shell seems to have received this signal since the snapshot `earlier`. Call this only if the shell
     /// still has the same children.
     ///
-    /// A shell that waits for a command does not run until that command ends or a signal arrives.
+    /// A shell that waits for a command sleeps until that command ends or a signal arrives. So if the shell has woken
+    /// up while its commands still run, it has probably received a signal.
     func hasReceived(_ signal: Int32, since earlier: Shell) -> Bool {
         let hasWokenUp = earlier.waitCount != nil && self.waitCount != earlier.waitCount
         return self.pending.contains(signal) || self.caught.contains(signal) && hasWokenUp

@@ -17,8 +17,9 @@ struct SignalTargets {
     /// The shells that may have a trap. Commands that they start after the stop has begun get no signal, because these
     /// may be the trap's own clean-up.
     private var shellsWithTraps: Set<pid_t> = []
-    /// The shells that another process of the program has started, as of the latest search. They are watched because a
-    /// launcher such as `npm run` forwards the signal to its shell, whose commands then need it too.
+    /// The shells that were started by another process of the program, as found by the latest search. A launcher such
+    /// as `npm run` forwards the stop signal only to its shell. These shells are watched, so that their commands can
+    /// get the signal once the shell has received it.
     private var watchedShells: [pid_t: (shell: Shell, children: Set<pid_t>)] = [:]
     private var consumersSparedUntil = Uptime.zero
     private var hasSparedConsumer = false
@@ -64,8 +65,8 @@ struct SignalTargets {
                 self.signalled.insert(process.id)
                 self.chosen.insert(process.id)
             } else if earlier != nil, shell.ignores(self.signal), self.isOnlyChildOfLauncher(process, in: processes) {
-                // This shell ignores the signal, so `/proc` cannot show whether its launcher has forwarded it. Assume
-                // that the launcher has.
+                // Assume that the shell's parent, a launcher such as `npm run`, has forwarded the signal to this shell.
+                // `/proc` cannot confirm that, because the shell ignores the signal.
                 self.chosen.insert(process.id)
             }
             if self.chosen.contains(process.id) {
@@ -83,12 +84,13 @@ struct SignalTargets {
     /// forward the signal.
     private mutating func passOver(_ process: Descendant, in processes: [Descendant]) {
         guard let shell = process.shell, !self.shellsWithTraps.contains(process.id) else { return }
-        // Also check SIGTERM, because bash catches it if the script has an `EXIT` trap.
+        // Remember the shell if its script may have a trap. Check SIGTERM as well as the stop signal, because bash
+        // catches SIGTERM if the script has an `EXIT` trap.
         if shell.catches(self.signal) || shell.catches(SIGTERM) { self.shellsWithTraps.insert(process.id) }
         guard !shell.handles(self.signal) else { return }
         self.passedShells.insert(process.id)
-        // Skip background jobs if the shell catches the signal. The shell then either runs its trap, or ends and leaves
-        // the job as an orphan, which gets the signal later.
+        // Choose the shell's children, but leave out its background jobs if the shell catches the signal. Such a shell
+        // either runs its trap, or ends. If it ends, its jobs become orphans, and get the signal later.
         for child in processes where child.parent == process.id {
             if !(child.isBackgroundJob && shell.catches(self.signal)) { self.chosen.insert(child.id) }
         }

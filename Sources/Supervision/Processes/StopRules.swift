@@ -47,10 +47,11 @@ package struct StopRules {
     /// After the program's first process has ended, its other processes, such as `tee`, get this much time to end
     /// before they receive the stop signal.
     private static let signalDelay = Duration.milliseconds(100)
-    /// If the first process of a worker ends by itself, the others are killed after this time.
+    /// If a program's first process ends by itself, its other processes are killed after this time. This does not apply
+    /// if `Options.waitsForJobs` is true.
     private static let killDelay = Duration.seconds(2)
-    /// How long the guard process of a nested `lease run` may keep running to revoke its leases, after that `lease run`
-    /// was killed.
+    /// The program may itself run the command `lease run`, which has its own guard process. After that command was
+    /// killed, its guard may keep running for this long to revoke its leases.
     private static let revokeTime = Duration.seconds(1)
 
     let options: Options
@@ -89,8 +90,8 @@ package struct StopRules {
             if case .signalled = termination { self.isInterrupted = true }
             if !self.options.waitsForJobs { self.beginStop(within: Self.killDelay, now: now) }
         case .deadlines(let new):
-            // Once a deadline has passed, new deadlines cannot postpone SIGKILL. A program that ignores the stop signal
-            // must still end.
+            // Once the deadline for stopping has passed, accept new deadlines only if they bring SIGKILL forward. A
+            // program that ignores the stop signal must still end.
             if !self.isLate || new.kill < self.deadlines?.kill ?? .zero { self.deadlines = new }
         case .extend(let time): if self.isStopping { self.extendedUntil = now + time }
         case .kill: self.beginKill(.request, now: now)
@@ -113,7 +114,8 @@ package struct StopRules {
     /// Whether all processes must be killed now, except those for which `spares` returns true.
     package var isKilling: Bool { self.killingSince != nil }
 
-    /// Whether a process is the guard of a nested `lease run`, which must get the time to revoke its leases.
+    /// Whether `process` must not be killed yet, because it is the guard of a `lease run` that the program has started.
+    /// Such a guard needs time to revoke its leases.
     package func spares(_ process: Descendant, now: Uptime) -> Bool {
         let hasTime = self.deadlines == nil && now < (self.killingSince ?? now) + Self.revokeTime
         return process.isGuard || hasTime && process.name == ProcessTree.leaseGuard
@@ -132,8 +134,8 @@ package struct StopRules {
             due = self.targets.begin(with: all.map(\.id), in: [], now: now)
         } else if let end = self.firstEndedAt {
             guard now >= end + Self.signalDelay else { return [] }
-            // Signal only processes whose parent has ended. A server that still runs usually stops its own child
-            // processes in a certain order.
+            // Signal only the orphans, which this process has adopted as direct children. Leave out processes whose
+            // parent still runs, because a server usually stops its own child processes in a certain order.
             let found = Self.nearest(processes)
             self.noteLeftovers(in: found)
             due = self.targets.next(adding: found.filter(\.isChild).map(\.id), in: found, now: now)

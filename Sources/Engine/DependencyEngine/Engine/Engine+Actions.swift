@@ -22,9 +22,9 @@ extension Engine {
             case .cancel(let id): self.slots[id].handle?.cancel()
             case .abandon(let id), .ended(let id):
                 if let handle = self.slots[id].handle.take() {
-                    // Stop waiting for this worker before the leases that it works under are ended; see `Coverage`.
-                    // This affects only an abandoned worker, because a worker that has ended has already removed
-                    // itself.
+                    // Stop waiting for this worker in each lease that it works under, so that these leases can be
+                    // ended; see `Coverage`. This matters only if the worker was abandoned. A worker that has ended has
+                    // already removed itself from these leases.
                     for coverage in handle.coverages { coverage.abandon(handle) }
                     self.ended.workers.append(handle)
                 }
@@ -106,19 +106,20 @@ extension Engine {
 
     /// Converts `event` to an `EngineEvent`, and sends it to the log, the observers and the metrics.
     private func report(_ event: MachineEvent) {
-        // If a worker fails repeatedly with the same error, its recorded lines are logged only for the first time.
+        // When a worker fails, the engine also logs the worker's recent lines that were below the log level. If the
+        // worker keeps failing with the same error, these lines are logged only for the first failure.
         let mayHaveLines =
             self.workerLog.recorderCapacity > 0 && !event.isRepeated
             && (event.kind == .failed || event.kind == .parked)
-        // A log handler can change its level at any time.
+        // Read the log level for each event, because a log handler can change its level at any time.
         let isLogged = self.logger.logLevel <= event.logLevel
         // Return early if nothing would receive the event, because building the event's strings takes time.
         guard mayHaveLines || self.metrics != nil || isLogged || self.events.hasObservers else { return }
         let engineEvent = self.machine.engineEvent(from: event)
         var lines: [FlightLine] = []
         if mayHaveLines, event.kind == .failed || engineEvent.error != nil, let id = event.manifold {
-            // The log lines that were recorded before the failure are in the worker's handle. Look in both places,
-            // because the worker either still runs or has just ended.
+            // Get the log lines that the worker's handle has recorded before the failure. If the worker has just ended,
+            // its handle is the last one in `ended.workers`. If it still runs, its handle is in `slots`.
             for case let handle? in [self.ended.workers.last, self.slots[id].handle]
             where handle.id == id && handle.generation == event.generation {
                 lines = handle.log.takeLines()

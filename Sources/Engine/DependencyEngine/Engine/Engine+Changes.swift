@@ -86,8 +86,8 @@ extension Engine {
         if !problems.isEmpty { throw EngineError.failedStops(problems) }
     }
 
-    /// The workers that cannot end before the current task continues: the worker that runs the task, and the workers
-    /// whose values the task uses in `withValue`.
+    /// The workers that cannot end while the current task waits. These are the worker that the task belongs to, and the
+    /// workers whose values the task is using in `withValue`.
     private var workersDelayedByCaller: [ManifoldID] {
         let logs = Self.borrowed.map(\.log) + [WorkerContext.current?.log].compactMap(\.self)
         return logs.compactMap { log in
@@ -123,8 +123,9 @@ extension Engine {
         return changes
     }
 
-    /// Returns the plan with the parks that the agent has saved, so that a parked worker stays stopped after a restart
-    /// of the agent. This affects only new prefixes and new quarantinable manifolds.
+    /// Returns a copy of the plan in which workers begin as parked (stopped) if the agent has saved them as parked.
+    /// This keeps them stopped after a restart of the agent. It affects only new prefixes, and new manifolds that were
+    /// declared as `quarantinable()`.
     private func addingSavedParks(to plan: GraphPlan) -> GraphPlan {
         guard let parkReason = self.parkReason else { return plan }
         var plan = plan

@@ -69,12 +69,11 @@ extension Engine {
         self.machine.ids[name].flatMap { self.machine.nodes[$0].manifold }?.isQuarantinable == true
     }
 
-    /// An agent saves which workers and prefixes are parked, so that they stay parked after it restarts. Returns the
-    /// names that `request` adds to that record or removes from it. Throws the error that the request itself would
-    /// throw.
+    /// Returns the names that `request` adds to, or removes from, the agent's saved list of parked workers and
+    /// prefixes. Throws the error that the request itself would throw.
     ///
-    /// An agent saves parks so that they survive its restart. It does so only for quarantinable workers, and for the
-    /// prefixes that contain such a worker.
+    /// The agent saves this list so that the workers stay parked after the agent restarts. The list contains only
+    /// workers that were declared as `quarantinable()`, and prefixes that contain such a worker.
     package func savedParks(changedBy request: OperatorRequest, name: String) throws(EngineError) -> [String] {
         let workers = self.names(matching: name).filter(self.isQuarantinable)
         return switch try self.machine.message(for: request, name: name) {
@@ -107,8 +106,8 @@ extension Engine {
         let names = self.machine.scopes.manifolds(under: name).compactMap {
             self.machine.futureManifold($0, without: [])?.name
         }
-        // A prefix that is being removed has no manifolds left. Return its own name, because `ready` would treat an
-        // empty list as ready.
+        // A prefix that is being removed has no manifolds left. Return the name of the prefix in that case. With an
+        // empty list, `ready` would have nothing to wait for, and would report the prefix as ready.
         return names.isEmpty && self.machine.scopes[name]?.declaration == nil ? [name] : names
     }
 }

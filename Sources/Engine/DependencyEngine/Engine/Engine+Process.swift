@@ -64,7 +64,8 @@ extension Engine {
     /// Ends the process after 5 seconds if other code blocks all of Swift's threads. The caller of `run` could then
     /// never continue, and the process would never end.
     ///
-    /// Call this only if a worker was abandoned. Otherwise, Swift's threads are probably busy and not blocked.
+    /// Call this only if the engine has abandoned a worker that did not end in time. Without such a worker, threads
+    /// that do not respond are probably only busy, and the process must not be ended.
     func endProcessIfBlocked(_ error: EngineError?) {
         let exiting = EngineThread.shared.call(after: .seconds(5)) {
             let problem = "the engine ends the process, because all of Swift's threads are blocked"
@@ -74,8 +75,8 @@ extension Engine {
                 return status
             }
         }
-        // Cancel the exit if Swift's threads still work. Swift has separate threads for each priority, so use the
-        // priority of the caller of `run` to test the threads that this caller needs.
+        // This task cancels the exit. It can run only if one of Swift's threads is free. Swift has separate threads for
+        // each priority, so give the task the same priority as the caller of `run`.
         Task.detached(priority: self.callerPriority) { EngineThread.shared.cancel(exiting) }
     }
 

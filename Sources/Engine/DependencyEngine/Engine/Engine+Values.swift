@@ -44,9 +44,9 @@ extension Engine {
         return try await Self.$borrowed.withValue(Self.borrowed + [worker]) { try await body(value) }
     }
 
-    /// Supports nested calls of `withValue`. Returns the value of a stopping worker if that worker cannot end until an
-    /// outer call in the current task returns. The inner call must use this value, because waiting for the worker's
-    /// restart would deadlock.
+    /// Returns the value for a nested call of `withValue` if the value's worker is stopping, but cannot end until an
+    /// outer `withValue` of the same task returns. Returns nil in all other cases. The nested call must use this old
+    /// value, because waiting for the worker's restart would deadlock.
     private func valueKeptByCaller<Value>(_ resource: Resource<Value>) -> Value? {
         guard let id = self.machine.ids[resource.name], self.machine.nodes[id].isStopping, self.slots[id].isPublished
         else { return nil }
@@ -68,8 +68,8 @@ extension Engine {
     private nonisolated func endBorrow(of id: ManifoldID, log: WorkerLog) {
         self.onThread { engine in
             guard engine.slots[id].handle?.log === log else { return }
-            // If the worker is not stopping, the end of the borrow only changes a counter. Skip `process` then, so that
-            // the observers of `changes()` do not wake up.
+            // If the worker is not stopping, the end of this `withValue` call only decrements a counter. Update the
+            // counter directly then, because `process` would needlessly wake the readers of `changes()`.
             if engine.machine.nodes[id].isRunning {
                 engine.machine.borrowEnded(id)
             } else {

@@ -3,8 +3,8 @@ import HoldfastUtilities
 extension Engine {
     enum Condition {
         case settled
-        /// All of these manifolds are ready at the same time. With `endsAtShutdown`, the wait fails as soon as a
-        /// shutdown begins.
+        /// The wait ends when all of these manifolds are ready at the same time. If `endsAtShutdown` is true, the wait
+        /// fails as soon as a shutdown begins.
         case ready([String], endsAtShutdown: Bool = false)
         /// The worker has ended or was abandoned.
         case ended(WorkerHandle)

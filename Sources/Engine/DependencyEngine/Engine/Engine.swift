@@ -41,7 +41,7 @@ public actor Engine: Service {
     nonisolated let events = EventBroadcast()
     private nonisolated let mailbox = Mailbox()
     private var timer = DeadlineTimer()
-    /// Changes each time the engine has processed messages, which wakes the readers of `changes()`.
+    /// A cell that changes each time the engine has processed messages. Each change wakes the readers of `changes()`.
     private nonisolated let turns = OutputCell(name: "turns")
     /// Called with the name and the origin of a new quarantinable manifold. Returns the reason to install the manifold
     /// as parked, or nil to let it start. A name that ends with a slash stands for a prefix. Must not block.
@@ -161,19 +161,21 @@ public actor Engine: Service {
         self.events.observe(capacity: capacity)
     }
 
-    /// Returns a sequence with one element now, and another one whenever the report may have changed, even without an
-    /// event.
+    /// Returns a sequence that yields one element immediately, and another whenever the result of `report()` may have
+    /// changed. This includes changes that produce no `EngineEvent`.
     package nonisolated func changes() -> Changes<Void> { Changes(cell: self.turns) { (Int($0.version), ()) } }
 
     private func waitUntilFinished() async {
         await withCheckedContinuation { waiter in
-            // Check the state only here, because the engine can process messages between the call of
-            // `withCheckedContinuation` and this closure. See findings/continuation-leaves-custom-executor.sh.
+            // Check the state inside this closure and not before it. The engine can process messages between the call
+            // of `withCheckedContinuation` and this closure, so an earlier check could be outdated. See
+            // findings/continuation-leaves-custom-executor.sh.
             if self.machine.state == .stopped { waiter.resume() } else { self.finishWaiter = waiter }
         }
     }
 
-    /// Starts the task that creates the tasks of all workers, so that they inherit the current task-local values.
+    /// Starts the launcher, a task that creates the tasks of all workers. Through the launcher, the workers inherit the
+    /// task-local values of this method's caller.
     private nonisolated func startLauncher() {
         Task(executorPreference: WorkerThreads.shared) { [turns = self.launches.stream, clock = self.clock] in
             await EngineClock.$current.withValue(clock) {
@@ -261,8 +263,8 @@ extension Engine {
         self.endTurn()
     }
 
-    /// Adds a slot for each manifold name that the machine has added. If the name reuses the index of a removed name,
-    /// the new slot replaces the old slot.
+    /// Adds a `Slot` for each manifold name that is new in `EngineMachine`. If a new name reuses the index of a removed
+    /// name, its slot replaces the old slot.
     private func addSlots() {
         if self.machine.nodes.count > 2 * self.slots.count { self.slots.reserveCapacity(self.machine.nodes.count) }
         for id in self.machine.takeAddedIDs() {
@@ -288,8 +290,8 @@ extension Engine {
         if !self.unlaunched.isEmpty { self.launches.continuation.yield(exchange(&self.unlaunched, with: [])) }
     }
 
-    /// Reports a problem of the engine itself, or of a prefix. The engine must not log directly, because a log handler
-    /// may block.
+    /// Reports a problem of the engine itself, or of a prefix, as a warning event. The engine uses this method instead
+    /// of logging directly, because a log handler may block.
     func warn(_ problem: String, about name: String = "", error: String? = nil) {
         let event = EngineEvent(
             at: self.clock.elapsed,

@@ -46,8 +46,8 @@ public struct EngineEvent: Sendable, Hashable {
     public var manifold: String
     /// How often a manifold with this name had been started when the event occurred. 0 for events of the engine.
     public var generation: Int = 0
-    /// The number of failures in a row, plus 1. So this is 1 during the first attempt to start. 0 for events of the
-    /// engine.
+    /// The number of failures in a row, plus 1. So this is 1 during the first attempt to start. It is 0 if the event is
+    /// about the engine itself.
     ///
     /// In a `failed` event, the number already counts the reported failure, unless that failure is fatal. If the
     /// manifold had been ready for some time before it failed, earlier failures are not counted (see

@@ -12,8 +12,8 @@ public struct Deferred<Value: Sendable>: Sendable {
     /// The provider's value, or nil while the handle is empty.
     @inlinable public var current: Value? { (self.output as? TypedOutput<Value>)?.value }
 
-    /// The `TypedOutput` as an untyped object. `current` casts it and is inlined, because the cast is much faster where
-    /// `Value` is known.
+    /// The provider's `TypedOutput` as an untyped object. The cast to `TypedOutput<Value>` is left to `current`, which
+    /// is inlined into its caller. The cast is much faster there, because the compiler knows the type `Value`.
     @usableFromInline var output: AnyObject? { self.source.content.value }
 
     /// Returns the provider's value. If the provider is not ready, waits until it is, but no longer than `timeout`.

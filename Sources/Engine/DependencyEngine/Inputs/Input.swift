@@ -110,11 +110,11 @@ public struct InputValues: Sendable {
         let content: Content
     }
 
-    /// A manifold has few inputs, so a linear search is faster than a dictionary. An optional input has no entry if its
-    /// provider was not ready.
+    /// The values of the inputs. This is an array, because a manifold has so few inputs that a linear search is faster
+    /// than a dictionary. An optional input has no entry if its provider was not ready.
     let entries: [Entry]
-    /// The worker that is starting. The inputs get the engine from it. Storing the engine itself here would be slower,
-    /// because all threads would change the engine's reference count.
+    /// The worker that is starting. Inputs that need the engine get it through this worker. Storing the engine in this
+    /// struct would be slower, because all threads would then change the engine's reference count.
     let worker: WorkerHandle
 
     var engine: Engine { self.worker.engine }

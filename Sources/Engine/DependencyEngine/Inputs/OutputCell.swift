@@ -100,8 +100,8 @@ final class OutputCell: Sendable {
         await self.wait(self.newWaiter(), needsValue: false) { $0.version != version ? .changed($0) : nil }
     }
 
-    /// Returns an id to pass to `value(_:isTimedOut:)`. A timer can end that call early by passing the same id to
-    /// `wake`.
+    /// Returns a new id for one wait in `value(_:isTimedOut:)`. A timer can end that wait early by passing the same id
+    /// to `wake`.
     func newWaiter() -> UInt64 {
         self.state.withLock { state in
             state.lastWaiter += 1

@@ -94,15 +94,15 @@ public struct DeferredInput<Value: Sendable>: Input, Hashable {
 
 /// The engine that runs the manifold, for a worker that installs, restarts or reports on other manifolds.
 ///
-/// This input is always available and does not depend on another manifold. Through the engine, the worker can use the
-/// values of workers that were declared under a prefix, such as those of a tenant. So a shutdown stops this worker
-/// before those workers, unless they need it.
+/// This input is always available and does not depend on another manifold. Through the engine, a worker with this input
+/// can use the values of workers under a prefix, such as the workers of a tenant. A shutdown therefore stops the worker
+/// with this input before the workers under the prefix, unless they depend on it.
 ///
 /// A worker may store the engine. The start function must not wait until its own manifold is
 /// ready, because that happens only after the start function has returned. The worker's method `run` must not wait
 /// until the engine has ended, because the engine waits for this method to return.
 public struct EngineInput: Input, Hashable {
-    /// One entry that refers to no manifold.
+    /// A single placeholder that marks the manifold as needing the engine. It adds no dependency on another manifold.
     public var edges: [InputEdge] { [.engine] }
 
     /// Returns the engine that runs the manifold. Never throws.

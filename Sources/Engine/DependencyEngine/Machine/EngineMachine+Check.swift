@@ -14,8 +14,8 @@ extension EngineMachine {
         try self.checkCycles(manifolds, without: leaving)
     }
 
-    /// Returns the declaration that the manifold `id` keeps after the change. Nil if the manifold is not installed, or
-    /// if this change or an earlier one removes it.
+    /// Returns the declaration that the manifold `id` will have after the graph change that is being checked. Nil if
+    /// the manifold is not installed, or if this change or an earlier one removes it.
     ///
     /// If an earlier change replaces the manifold, this is the new declaration, even if the old worker still runs.
     func futureManifold(_ id: ManifoldID, without leaving: Set<ManifoldID>) -> SharedManifold? {

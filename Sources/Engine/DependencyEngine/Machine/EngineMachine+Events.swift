@@ -149,8 +149,9 @@ extension EngineMachine {
         }
     }
 
-    /// Returns why the provider `id` stops, as text to append to the stop reason of a dependent. If `id` stops because
-    /// one of its own providers stops, follows this chain and returns the reason of the manifold that began it.
+    /// Returns why the provider `id` stops, as text to append to the stop reason of one of its dependents. If `id`
+    /// stops only because one of its own providers stops, this method follows the chain of providers. It then returns
+    /// the reason of the manifold that stopped first.
     private func firstCause(ofStop id: ManifoldID) -> String {
         var first = id
         while case .stopping(_, let stop) = self.nodes[first].state, case .inputStopped(let input) = stop.reason {
@@ -160,7 +161,8 @@ extension EngineMachine {
             switch self.nodes[first].state {
             case .stopping(_, let stop) where stop.reason != .failed && stop.reason != .bounceRequestedByWorker:
                 self.text(of: stop.reason)
-            // The worker of `first` has ended by itself, and the manifold may already run again.
+            // The worker of `first` has ended without a request to stop, so use the recorded `endReason`. The manifold
+            // can be in any of these states, because it may already have restarted.
             case .stopping, .down, .running: self.nodes[first].endReason
             }
         return reason.map { first == id ? " (\($0))" : " (\(self.nodes[first].name): \($0))" } ?? ""

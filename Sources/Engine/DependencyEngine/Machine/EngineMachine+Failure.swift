@@ -3,8 +3,8 @@ import HoldfastUtilities
 extension EngineMachine {
     /// How many restarts in a row a worker can request at short intervals before the engine begins to delay them.
     private static let immediateBounces = 5
-    /// Two restarts that a worker requests count as a short interval if they are closer together than this time, or
-    /// than twice the last restart delay.
+    /// The time within which a worker's next restart request counts as quickly repeated. If twice the last restart
+    /// delay is longer, that time applies instead.
     private static let shortInterval = Duration.seconds(10)
 
     /// Decides what happens to a manifold after a failure.
@@ -17,8 +17,9 @@ extension EngineMachine {
         switch failure.kind {
         case .parked:
             let error = failure.cause.map { KnownSecrets.hide(in: "\($0)") }
-            // An input may have become ready just after this attempt found it missing. Do not park the manifold then,
-            // because no later event would start it.
+            // Do not park the manifold if one of its inputs became ready during this start attempt. The attempt may
+            // have just missed that input. The input is already ready, so no later event would start the parked
+            // manifold again.
             let mayHaveMissedInput = readySince == nil && self.nodes[id].hasNewInput
             self.setHold(id, mayHaveMissedInput ? nil : .parkedByVerdict(message))
             if let error { self.nodes[id].failures.lastError = error }
@@ -29,8 +30,9 @@ extension EngineMachine {
             if let delay { self.backOff(id, for: delay, isFixed: true) }
             self.report(.bounced, id, reason: message, retryIn: delay)
         case .fatal: self.endIfFatal(id, failure)
-        // A program that has finished a batch of work restarts without counting as failed. The exception is a failure
-        // budget of 1, as in `RestartPolicy.never`, which means that the user wants no restart at all.
+        // A program that has exited successfully after a batch of work restarts, and this does not count as a failure.
+        // This case does not apply if the restart policy has a `budget` of 1, as `RestartPolicy.never` has, because the
+        // user then wants no restart at all.
         case .failed where failure.isEndOfBatch && readySince != nil && self.nodes[id].policy.budget != 1:
             let delay = self.nodes[id].policy.delay(failures: 1, random: self.random.nextUnit())
             self.nodes[id].failures.forgetLatest()

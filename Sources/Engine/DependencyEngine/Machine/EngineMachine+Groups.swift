@@ -9,8 +9,8 @@ struct MachineGroup: Sendable {
 }
 
 extension EngineMachine {
-    /// Registers a new manifold in the groups that it is a member of, and in the groups that it needs. Each manifold
-    /// that needs a group gets one input for each member.
+    /// Registers a new manifold with its resource groups: both the groups that it is a member of, and the groups that
+    /// it needs. Each manifold that needs a group gets one input for each member of that group.
     mutating func joinGroups(_ id: ManifoldID, _ manifold: SharedManifold) {
         for edge in manifold.groups {
             let group = self.identifyGroup(edge.group)
@@ -71,14 +71,14 @@ extension EngineMachine {
     }
 
     private mutating func connect(_ member: ManifoldID, to user: ManifoldID, _ group: Int) {
-        // The input may still exist, because `leaveGroups` keeps inputs that are in use. This happens if the member is
-        // replaced while the worker of `user` still uses the old output.
+        // Do not add the input if `user` already has it. This happens if the member is replaced while the worker of
+        // `user` still uses the member's old output, because `leaveGroups` keeps inputs that are in use.
         guard self.input(of: user, from: member, group) == nil else { return }
         self.addInput(MachineNode.Input(provider: member, kind: .optional, group: group), to: user)
     }
 
-    /// Removes the inputs of `id` whose providers are no longer members of a group that `id` needs. `leaveGroups` has
-    /// kept these inputs, because the worker of `id` still used them.
+    /// Removes the inputs of `id` that came from a resource group, if their provider has since left that group.
+    /// `leaveGroups` could not remove these inputs earlier, because the worker of `id` still used them.
     mutating func removeFormerMembers(_ id: ManifoldID) {
         for index in self.nodes[id].inputs.indices.reversed() {
             // The inputs from groups are at the end of the array, so stop at the first input that does not come from a

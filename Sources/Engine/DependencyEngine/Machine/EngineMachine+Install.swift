@@ -15,9 +15,9 @@ extension EngineMachine {
             self.pendingReplacements[id] = nil
         }
         let new = manifolds.filter { !self.keepAsReplacement($0) }
-        // Find the manifolds that have delayed their start to wait for a manifold that is now being removed. They are
-        // started at the end of this method. They must be found before the removal, because a removed manifold leaves
-        // its groups, and so loses its links to the manifolds that need these groups.
+        // Find the manifolds whose start is delayed because they wait for one of the `leaving` manifolds. This method
+        // starts them at its end. Find them now, because the removal takes a manifold out of its groups, which deletes
+        // its links to the manifolds that need these groups.
         let settling = leaving.flatMap { self.settlingDependents(of: $0) }
         // Stop the old manifolds first, so that no new one starts with their output.
         for id in leaving {
@@ -52,8 +52,8 @@ extension EngineMachine {
         return true
     }
 
-    /// Restarts the jobs that need a changed or new manifold, directly or indirectly. Inputs of the kind `after` do not
-    /// count.
+    /// Restarts the jobs that need a changed or new manifold, directly or indirectly. A job does not restart if it has
+    /// that dependency only through `Resource.after`, which is required only at the start.
     private mutating func repeatJobs(needing changed: [ManifoldID], or new: [SharedManifold]) {
         guard self.state == .running, self.instanceCount > 0 else { return }
         let groups = Set(new.flatMap(\.groups).compactMap { self.groupIDs[$0.group] })
@@ -67,7 +67,8 @@ extension EngineMachine {
         }
     }
 
-    /// Splits manifolds into parts that have no inputs from each other, such as two tenants.
+    /// Splits manifolds into independent sets, so that no manifold has an input from another set. For example, the
+    /// workers of two tenants can form two such sets.
     private static func connectedParts(of users: [ManifoldID: [ManifoldID]]) -> [[ManifoldID]] {
         var neighbours = users
         for (id, own) in users { for user in own { neighbours[user, default: []].append(id) } }
@@ -137,8 +138,8 @@ extension EngineMachine {
         bare.dependents = old.dependents
         bare.deferredDependents = old.deferredDependents
         bare.userCount = old.userCount
-        // Keep the generation. If it began at 0 again, messages from old workers could not be distinguished from those
-        // of new workers.
+        // Keep the generation, the counter that identifies each worker of this name. If it began at 0 again, a late
+        // message from an old worker could be mistaken for a message from a new worker.
         bare.generation = old.generation
         bare.abandonedCount = old.abandonedCount
         // Keep the reason why the worker ended. Its dependents may still be stopping, and their events name this reason

@@ -29,7 +29,8 @@ extension EngineMachine {
         return [id]
     }
 
-    /// Returns the manifolds and needed names that were added since the last call. The engine needs a `Slot` for each.
+    /// Returns the ids of the names that were added since the last call, whether they are installed or only needed as
+    /// an input. The engine must create a `Slot` for each.
     mutating func takeAddedIDs() -> [ManifoldID] {
         defer { self.addedIDs = [] }
         return self.addedIDs
@@ -40,7 +41,8 @@ extension EngineMachine {
     /// Call this only at the beginning of a new message or graph change. Until then, the engine may still be carrying
     /// out the previous actions, which refer to these nodes.
     mutating func releaseUnusedNames() {
-        // `fatalErrors` contains indices of nodes, which must keep their names until the engine is destroyed.
+        // Release nothing after a fatal error. `fatalErrors` refers to nodes by their index, so these nodes must keep
+        // their names until the engine is destroyed.
         guard !self.removedIDs.isEmpty, self.fatalErrors.isEmpty else { return }
         for id in self.removedIDs where self.isUnused(id) {
             self.ids[self.nodes[id].name] = nil
@@ -64,7 +66,8 @@ extension EngineMachine {
 // MARK: Names that are not installed
 
 extension EngineMachine {
-    /// The longest time from an installation until the engine checks whether the needed names are installed.
+    /// The longest time from the installation of a manifold until the engine checks that its providers are installed
+    /// too.
     private static let installTime = Duration.seconds(10)
 
     /// How many names are checked in one step. The search for a similar name can take several milliseconds.
@@ -98,9 +101,9 @@ extension EngineMachine {
         self.missingNamesCheckAt = self.uncheckedIDs.isEmpty ? nil : self.now + .seconds(1)
     }
 
-    /// Whether the engine must consider a warning that this needed name is not installed. Each name gets at most one
-    /// warning. A name that was checked without a warning, for example as an optional input, is checked again once a
-    /// manifold has it as a required input.
+    /// Whether the engine must check if a warning is due for `id`, a name that is needed as an input but is not
+    /// installed. Each name gets at most one warning. An earlier check may have ended without a warning, for example
+    /// because the input was optional. Such a name is checked again once a manifold has it as a required input.
     private func mustCheckName(_ id: ManifoldID) -> Bool {
         guard self.nodes[id].manifold == nil, self.nodes[id].isNeeded else { return false }
         guard let hasWarned = self.checkedNames[self.nodes[id].name] else { return true }
@@ -147,8 +150,8 @@ extension EngineMachine {
 
     /// Returns the installed name that is most similar to `name`, or nil if none is similar.
     func similarName(to name: String, except own: String? = nil) -> String? {
-        // Suggest nothing if the name was declared under its prefix. It is then spelt correctly, and its manifold was
-        // uninstalled later.
+        // Suggest nothing if the graph of the name's prefix has declared exactly this name. The name is then not
+        // misspelt. It is missing only because its manifold was uninstalled later.
         if name.parentPrefix.flatMap({ self.scopes[$0]?.declaration })?.names.contains(name) == true { return nil }
         return Self.mostSimilar(
             to: name,
@@ -177,9 +180,9 @@ extension EngineMachine {
     /// is ready or can become ready without a request.
     func obstacle(to id: ManifoldID) -> ManifoldID? { self.obstacles(to: [id])[id].flatMap { $0 } }
 
-    /// Returns the manifolds in `ids` that may be unable to become ready without a request. This is faster than calling
-    /// `obstacle(to:)` for each. But if deferred inputs form a cycle, the result can contain too many manifolds, so
-    /// confirm each with `obstacle(to:)`.
+    /// Returns the manifolds in `ids` that may be unable to become ready until a manifold is resumed or installed. This
+    /// is faster than calling `obstacle(to:)` for each. But if deferred inputs form a cycle, the result can also
+    /// contain manifolds that are not blocked. So confirm each one with `obstacle(to:)`.
     func possiblyBlocked(among ids: [ManifoldID]) -> [ManifoldID] {
         let obstacles = self.obstacles(to: ids)
         return ids.filter { obstacles[$0].flatMap { $0 } != nil }
@@ -202,8 +205,9 @@ extension EngineMachine {
         return known
     }
 
-    /// The inputs that a manifold waits for before it can become ready. For a manifold that has parked itself or failed
-    /// too often, these are the inputs that restart it when they become ready. See `becomeReady`.
+    /// Returns the inputs that a manifold waits for before it can become ready. Usually these are its required inputs.
+    /// If the manifold has parked itself or failed too often, they are all inputs that would restart it by becoming
+    /// ready. See `becomeReady`.
     private func restartingInputs(of id: ManifoldID) -> [MachineNode.Input] {
         if self.nodes[id].isReady { return [] }
         return switch self.nodes[id].hold {
@@ -213,9 +217,9 @@ extension EngineMachine {
         }
     }
 
-    /// Returns the manifold that keeps `id` from becoming ready, or nil if there is none. `known` contains the same
-    /// result for the providers of `id`. A provider is missing from `known` if it also needs `id`, which is possible
-    /// with deferred inputs.
+    /// Returns the manifold that keeps `id` from becoming ready, or nil if there is none. `known` maps each provider of
+    /// `id` to the result of this method for that provider. A provider is missing from `known` if it needs `id` in
+    /// turn. Deferred inputs allow such a cycle.
     private func obstacle(to id: ManifoldID, _ known: [ManifoldID: ManifoldID?]) -> ManifoldID? {
         if self.nodes[id].isReady { return nil }
         if self.futureManifold(id, without: []) == nil || self.nodes[id].hold == .parkedOnRequest { return id }

@@ -11,8 +11,9 @@ extension EngineMachine {
     mutating func park(prefix: String) {
         self.scopes.change(prefix) { $0.isParked = true }
         let ids = self.scopes.manifolds(under: prefix)
-        // First cancel the delayed starts under this prefix. Otherwise, a manifold that waits for a group member would
-        // start as soon as that member is parked, only to be parked itself.
+        // Cancel all delayed starts under this prefix before parking anything. A manifold may be delaying its start to
+        // wait for a member of a group. Parking that member would end the wait, so the manifold would start, only to be
+        // parked a moment later.
         for id in ids { self.endSettling(id) }
         for id in ids { self.keepParked(id) }
     }
@@ -26,8 +27,8 @@ extension EngineMachine {
         self.startDelayedDependents(id)
     }
 
-    /// Explains why the manifold is parked. Nil if there is no special reason, because `Engine.park` was called for the
-    /// manifold itself.
+    /// Explains why the manifold is parked, for example because its prefix is parked. Nil if `Engine.park` was simply
+    /// called for this manifold.
     func parkReason(_ id: ManifoldID) -> String? {
         self.scopes.parkedPrefix(above: self.nodes[id].name).map { "its prefix \($0) is parked" }
             ?? self.parkReasons[id]

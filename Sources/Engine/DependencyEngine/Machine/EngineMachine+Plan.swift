@@ -60,8 +60,9 @@ extension EngineMachine {
             removal.previousPrefixes.subtract(kept.previousPrefixes)
         }
         let valid = tenants.filter { removal.rejected[$0.key] == nil }.sorted { $0.key < $1.key }.map(\.value)
-        // Keep the names under the rejected prefixes in the declaration of the outer prefix. Otherwise, an input with
-        // such a name would refer to a manifold outside the prefix.
+        // Build the declaration of the outer prefix from the whole graph, so that it also lists the names under the
+        // rejected nested prefixes. If such a name were not listed, an input with that name would refer to a manifold
+        // outside the outer prefix.
         removal.scopes[prefix] = ScopeDeclaration.all(in: graph, owner: .runTime)[prefix]
         return try self.plan(Graph(joining: [outer] + valid), owner: .runTime, replacing: removal)
     }

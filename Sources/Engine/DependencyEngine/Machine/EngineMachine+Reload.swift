@@ -16,7 +16,8 @@ public struct GraphChanges: Sendable {
 extension EngineMachine {
     /// Changes the graph in one step, and restarts only the workers whose declarations differ.
     ///
-    /// For a reload, the sources of all settings must already return the new values.
+    /// If the change is a reload, the new settings must already be current, because this method reads their latest
+    /// values.
     mutating func apply(_ plan: GraphPlan, now: Duration) -> GraphChanges {
         self.now = max(self.now, now)
         self.releaseUnusedNames()

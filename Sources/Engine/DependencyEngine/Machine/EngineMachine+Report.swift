@@ -251,7 +251,8 @@ extension EngineMachine {
             let missing = self.reportedInputs(id).filter { !self.isAvailable($0) }
             for input in missing.filter({ $0.kind == .required }) + missing.filter({ $0.kind != .required })
             where listed.insert(input.provider).inserted {
-                // A running worker no longer requires its inputs of the kind `after`, so show them as optional.
+                // An input declared with `Resource.after` is required only at the start. So show it as optional once
+                // the worker runs.
                 let kind = input.isAfter && self.nodes[id].isRunning ? .optional : input.kind
                 causes.append(
                     self.explain(input.provider, kind: input.isAwaited ? .required : kind, now: now, seen: &seen)

@@ -59,9 +59,9 @@ extension EngineMachine {
         if first.isEmpty { self.drainAll() }
     }
 
-    /// Returns the workers that a shutdown must stop early because they can pass requests to tenants (workers under a
-    /// prefix). If `id` has the input `.engine`, it can reach the tenants' values through the engine, so the result is
-    /// `id` and its dependents.
+    /// Returns the workers that a shutdown must stop early, because they can pass requests to tenants. A tenant is a
+    /// set of workers under a prefix. A manifold with the input `.engine` can reach the tenants' values through the
+    /// engine. If `id` is such a manifold, the result contains `id` and its dependents.
     ///
     /// The result leaves out the tenants' workers and their providers, because those must keep running for the last
     /// requests.
@@ -81,14 +81,14 @@ extension EngineMachine {
     private func canUseProvider(_ dependent: MachineNode.Dependent) -> Bool {
         let id = dependent.manifold
         let input = self.nodes[id].inputs[dependent.input]
-        // A finished job no longer uses its inputs. So a provider with `stopsFirst` does not make the job and its users
-        // stop early.
+        // A finished job no longer uses its inputs. So even if its provider must stop early in a shutdown
+        // (`stopsFirst`), the job and the job's own dependents do not have to.
         if self.nodes[id].isFinishedJob { return false }
         guard input.isHandle else { return input.isInUse }
         return self.nodes[id].hasInstance
     }
 
-    /// Continues the shutdown if it has waited for the end of this manifold's worker.
+    /// Called when the worker of `id` has ended. If the shutdown was waiting for this worker, it can now continue.
     mutating func stopWaitingForEnd(of id: ManifoldID) {
         if self.state == .draining, self.shutdown.stoppingFirst.remove(id) != nil, self.shutdown.stoppingFirst.isEmpty {
             self.drainAll()
@@ -98,8 +98,8 @@ extension EngineMachine {
 
     private mutating func drainAll() {
         var longest = Duration.zero
-        // Most manifolds are installed after their providers. So in reverse order, most workers are asked to drain
-        // before the workers whose output they use.
+        // Ask the workers to drain (to finish their current work) in reverse order of installation. Most manifolds are
+        // installed after their providers, so this order usually reaches a worker before its providers.
         for id in self.nodes.indices.reversed() {
             guard case .running(let phase) = self.nodes[id].state else { continue }
             self.actions.append(.drain(id))
@@ -129,8 +129,8 @@ extension EngineMachine {
         for id in self.nodes.indices { self.requestStop(id, .shutdown) }
     }
 
-    /// Records a failed stop for each remaining worker, because the shutdown is being forced and cuts their time to
-    /// stop short.
+    /// Records for each remaining worker that it did not stop cleanly. Called when the shutdown is forced, which takes
+    /// away the rest of the workers' time to stop.
     private mutating func interruptShutdown(_ reason: String) {
         for id in self.nodes.indices where self.nodes[id].hasInstance { self.stopFailed(id, reason) }
     }

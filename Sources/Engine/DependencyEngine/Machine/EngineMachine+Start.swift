@@ -24,8 +24,9 @@ extension EngineMachine {
         if shouldSettle, !hasSettled { self.beginSettling(id) } else { self.start(id) }
     }
 
-    /// Returns the index of a matching input. Each search continues where the previous search has ended. Otherwise, a
-    /// manifold with many inputs would check all of them whenever one input becomes ready.
+    /// Returns the index of an input for which `matches` is true. The search begins at the input that last delayed the
+    /// start, and wraps around. If it always began at index 0, a manifold with many inputs would check all of them
+    /// whenever one input becomes ready.
     private func findInput(of id: ManifoldID, where matches: (MachineNode.Input) -> Bool) -> Int? {
         let (inputs, first) = (self.nodes[id].inputs, self.nodes[id].delayingInput)
         return inputs.indices.lazy.map { ($0 + first) % inputs.count }.first { matches(inputs[$0]) }
@@ -39,14 +40,16 @@ extension EngineMachine {
         input.kind == .required && !self.nodes[input.provider].isReady
     }
 
-    /// Whether an optional input is likely to be ready soon. A manifold that started now would then have to restart.
+    /// Whether `input` is an optional input that is likely to be ready soon. If so, the manifold `id` should delay its
+    /// start, because it would have to restart as soon as the input is ready.
     private func isExpected(_ input: MachineNode.Input, by id: ManifoldID) -> Bool {
         if self.nodes[id].waitsForMembers { return self.isRestartingMember(input) }
         return input.kind == .optional && self.nodes[input.provider].isExpected
     }
 
-    /// Whether the manifold must wait for the whole settle window before it restarts. This is the case after a member
-    /// of a needed group has stopped, because more members may stop soon.
+    /// Whether the manifold must wait for the whole settle window (a short delay that collects changes of inputs)
+    /// before it restarts. This is the case after a member of a group that it needs has stopped, because more members
+    /// may stop soon.
     private func mustFinishSettleWindow(_ id: ManifoldID) -> Bool {
         self.nodes[id].hasLostMember && !self.nodes[id].waitsForMembers
     }
@@ -171,9 +174,9 @@ extension EngineMachine {
     }
 
     /// Called when an input of a manifold has become ready. If the manifold is down, this method starts it if possible,
-    /// even if it had failed before. The exceptions are a manifold that was parked on request, and a restart delay with
-    /// `isFixed`. If the manifold is running and the input is optional, `settleWindowEnded` restarts it a short time
-    /// later.
+    /// even if it had failed before. It does not start a manifold that was parked on request, or whose restart delay
+    /// must not end early (`isFixed`). If the manifold is running and the input is optional, `settleWindowEnded`
+    /// restarts it a short time later.
     private mutating func inputBecameReady(_ dependent: MachineNode.Dependent) {
         let id = dependent.manifold
         // Allow the manifold to start again, but do not reset the number of failures. Otherwise, the delay between

@@ -16,15 +16,16 @@ extension EngineMachine {
         self.endSettling(id)
         self.nodes[id].stopError = nil
         self.nodes[id].changeBegan = self.now
-        // No other worker can use a worker that has not become ready.
+        // If the worker has not become ready, no other worker can be using it. Its stop is then marked as urgent, so
+        // that it does not wait for its turn in the `StopOrder`.
         self.setState(id, .stopping(phase, MachineNode.Stop(reason: reason, isUrgent: !self.nodes[id].isReady)))
         if self.nodes[id].borrowerCount > 0 { self.setStateTimer(id, after: self.nodes[id].stopDeadlines.graceful) }
         self.newStops.append(id)
         self.stopStandbys(after: id)
     }
 
-    /// Determines the order of the new stops and of the stops of their providers. Then asks each worker to end that
-    /// does not have to wait for another worker.
+    /// Determines the order in which the manifolds in `newStops`, and their stopping providers, must end. Then sends
+    /// the request to end to each of these workers that does not have to wait for another worker.
     ///
     /// Call this only after all `requestStop` calls for the current message. Otherwise, a provider could be asked to
     /// end before the engine has recorded that its dependent must stop first.
@@ -37,8 +38,8 @@ extension EngineMachine {
         for id in exchange(&self.undecidedStops, with: []) + reordered + new { self.askToStopInTurn(id) }
     }
 
-    /// Whether a stopping provider of this manifold must wait for it, or for its dependents, to end. False for a worker
-    /// that keeps running, because such a worker continues without the provider.
+    /// Whether a stopping provider of `id` must wait until `id`, or the dependents of `id`, have ended. False if the
+    /// worker of `id` keeps running, because such a worker continues without the provider.
     private func delaysProviders(_ id: ManifoldID) -> Bool { !self.nodes[id].isRunning || self.nodes[id].isFinishedJob }
 
     /// Searches `new` and their direct and indirect providers. Returns those manifolds that must stop, but whose
@@ -81,8 +82,8 @@ extension EngineMachine {
 
     /// Called when a call of `Engine.withValue` no longer uses the output of the current worker.
     mutating func borrowEnded(_ id: ManifoldID) {
-        // The count is already 0 if the worker's stop has timed out waiting for these calls; see
-        // `stopWaitingForBorrowers`.
+        // Do nothing if the count is already 0. `stopWaitingForBorrowers` resets it when a stopping worker has waited
+        // too long for calls of `Engine.withValue` to return.
         guard self.nodes[id].borrowerCount > 0 else { return }
         self.nodes[id].borrowerCount -= 1
         self.askToStopInTurn(id)
@@ -99,7 +100,7 @@ extension EngineMachine {
         self.askToStopInTurn(id)
     }
 
-    /// Whether one of the stopping manifolds `ids` can end only after the worker of `user`.
+    /// Whether at least one of the stopping manifolds in `ids` has to wait until the worker of `user` has ended.
     func stops(_ ids: [ManifoldID], onlyAfter user: ManifoldID) -> Bool {
         self.nodes[user].isStopping && self.allUsers(of: ids) { self.delaysProviders($0.manifold) }[user] != nil
     }
@@ -135,8 +136,8 @@ extension EngineMachine {
 
     /// Calls `body` for each manifold whose worker uses the output of `id`.
     ///
-    /// Also sets `hasLostMember` for the manifolds that need a group of which `id` is a member. They wait for the
-    /// settle window before they restart, because other members of the group may stop too.
+    /// If `id` is a member of a group, also sets `hasLostMember` for those of these manifolds that need the group. This
+    /// flag delays their restart by the settle window, because other members of the group may stop too.
     private mutating func forEachUser(of id: ManifoldID, _ body: (ManifoldID) -> Void) {
         for dependent in self.nodes[id].dependents {
             let user = dependent.manifold
@@ -146,9 +147,9 @@ extension EngineMachine {
         }
     }
 
-    /// Called when `id` is no longer ready. Stops its dependents that have it as an `after` input and are still
-    /// standbys, for example because they wait for a lease. A standby has not started its program yet, and must not
-    /// start it until `id` is ready again.
+    /// Called when `id` is no longer ready. Stops the dependents that need `id` only at their start (`Resource.after`)
+    /// and that are still standbys. A standby is a worker that waits, for example for a lease, before it starts its
+    /// program. It must not start the program until `id` is ready again.
     private mutating func stopStandbys(after id: ManifoldID) {
         for dependent in self.nodes[id].dependents where dependent.isAfter && self.nodes[dependent.manifold].isStandby {
             self.requestStop(dependent.manifold, .inputStopped(id))
@@ -179,8 +180,8 @@ extension EngineMachine {
         if self.shutdown.isForced {
             self.cancel(id)
         } else {
-            // A worker that a shutdown stops early (see `stoppingFirst`) has had no time to finish its current work. So
-            // add its `drainDeadline` to its time limit.
+            // A shutdown stops some workers (`stoppingFirst`) before the phase in which workers finish their current
+            // work. Give such a worker its time for that phase (`drainDeadline`) in addition to its time to stop.
             let drainTime = self.shutdown.stoppingFirst.isEmpty ? nil : self.nodes[id].manifold?.drainDeadline
             self.setStateTimer(id, after: self.nodes[id].stopDeadlines.graceful + (drainTime ?? .zero))
         }
@@ -227,8 +228,8 @@ extension EngineMachine {
         self.continueAfterEnd(of: id, unusedProviders)
     }
 
-    /// Reacts to the end of a worker or start function that the engine has stopped. An error does not delay the
-    /// restart.
+    /// Reacts to the end of a worker or start function that the engine has stopped. Even if it has ended with an error,
+    /// the manifold gets no restart delay.
     mutating func endedAfterStop(_ id: ManifoldID, _ stop: MachineNode.Stop, _ failure: MachineFailure?) {
         self.actions.append(.ended(id))
         if let failure, failure.isError {
@@ -241,7 +242,7 @@ extension EngineMachine {
         self.stoppedInstanceEnded(id)
     }
 
-    /// Records the failure of a worker that had to stop anyway. As in `endedAfterStop`, it does not delay the restart.
+    /// Records the failure of a worker that had to stop anyway. Such a failure causes no restart delay.
     mutating func failedWhileStopping(_ id: ManifoldID, _ failure: MachineFailure) {
         guard failure.isError else { return }
         self.stopFailed(id, failure.message)
@@ -250,7 +251,8 @@ extension EngineMachine {
     }
 
     /// Whether the worker is stopped because it has failed, or because an error shuts the engine down. A program that
-    /// has exited with 0 after a batch of work does not count as failed; its `inARow` is 0.
+    /// has exited with 0 after a batch of work does not count as failed. It is recognized by its number of failures in
+    /// a row (`inARow`), which is 0.
     func stopFollowsFailure(_ id: ManifoldID) -> Bool {
         guard self.fatalErrors.isEmpty else { return true }
         guard case .stopping(_, let stop) = self.nodes[id].state else { return false }
@@ -314,8 +316,8 @@ extension EngineMachine {
             }
         }
         for provider in self.stopOrders.remove(id) { self.askToStopInTurn(provider) }
-        // Find the dependents that have delayed their start before `id` is removed. The removal takes `id` out of its
-        // groups, and so deletes its links to the manifolds that need these groups.
+        // Find the dependents whose start is delayed because they wait for `id`. Do this before removing `id`, because
+        // the removal takes `id` out of its groups, which deletes its links to the manifolds that need these groups.
         let settling = self.settlingDependents(of: id)
         if self.nodes[id].isBeingRemoved { self.removeOrReplace(id) }
         for next in [id] + settling { self.startIfPossible(next) }

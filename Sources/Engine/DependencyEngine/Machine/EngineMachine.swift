@@ -41,7 +41,7 @@ package struct EngineMachine: Sendable {
     package var state = EngineState.idle
     /// The stops that were decided since the last call of `orderStops()`.
     var newStops: [ManifoldID] = []
-    /// Stopping manifolds that have nothing left to wait for, unless one of the `newStops` must end before them.
+    /// The stopping manifolds that could be asked to end now, unless a manifold in `newStops` must end before them.
     /// `orderStops()` checks this, and then asks them to end.
     var undecidedStops: [ManifoldID] = []
     var stopOrders = StopOrders()
@@ -57,7 +57,7 @@ package struct EngineMachine: Sendable {
     /// The time at which the current message is processed, as the duration since the engine was created.
     package var now = Duration.zero
     var actions: [MachineAction] = []
-    /// The pending timers. A timer is cancelled as soon as its `MachineNode` no longer stores its id.
+    /// The pending timers. A timer counts as cancelled as soon as its `MachineNode` no longer stores the timer's id.
     var timers = TimerHeap<ManifoldID>()
     /// Earlier changes of the manifolds' states, for timelines and impact analysis. `EngineMachine` itself never reads
     /// them.

@@ -70,8 +70,8 @@ package struct MachineNode: Sendable {
         }
 
         let reason: StopReason
-        /// Whether the stop skips the `StopOrder`, and so does not wait for workers that only have a `Deferred` handle.
-        /// It still waits for the workers that have received the output directly.
+        /// Whether the stop skips the usual `StopOrder`. An urgent stop does not wait for workers that only have a
+        /// `Deferred` handle to this manifold. It still waits for the workers that have received the output directly.
         var isUrgent: Bool
         var progress = Progress.waitingForDependents
         /// Why the manifold must not restart after its worker has ended. Nil if it may restart.
@@ -99,8 +99,8 @@ package struct MachineNode: Sendable {
     var stateTimer: TimerID?
     /// The timer for the end of the settle window, a short time in which changes of optional inputs are collected.
     var settleTimer: TimerID?
-    /// How many inputs of running workers use the output of this manifold. After a failure, some of these workers may
-    /// still run while the manifold itself is down.
+    /// How many inputs of running workers use the output of this manifold. The count can be above 0 while the manifold
+    /// is down, because its dependents may still be running after it has failed.
     var userCount = 0
     /// How many calls of `Engine.withValue` use the output of the current worker.
     var borrowerCount = 0
@@ -112,8 +112,8 @@ package struct MachineNode: Sendable {
     /// True if the latest worker had to stop because it used the output of a group member that has stopped. Other
     /// members may stop soon too, so the engine waits for the settle window before the next start.
     var hasLostMember = false
-    /// Whether the start is delayed beyond the settle window, because members of a needed group are restarting.
-    /// `settleTimer` then limits this longer delay.
+    /// Whether the start is delayed because members of a group that this manifold needs are restarting. This delay
+    /// comes after the usual settle window, and `settleTimer` then holds its time limit.
     var waitsForMembers = false
     /// When the latest start or stop began.
     var changeBegan = Duration.zero
@@ -123,8 +123,8 @@ package struct MachineNode: Sendable {
     var delayingInput = 0
     /// Whether the worker is a standby that still waits, for example for a lease; see `StandbyWorker`.
     var isStandby = false
-    /// What the worker waits for, if it has reported that it is a standby and is not meant to be ready now. Nil
-    /// otherwise. See `WorkerContext.waits(for:onPurpose:)`.
+    /// What the worker waits for, if it has reported that it waits on purpose as a standby. Nil otherwise. See
+    /// `WorkerContext.waits(for:onPurpose:)`.
     var offReason: String?
     /// The later deadline that the worker has requested for becoming ready or for stopping; see
     /// `WorkerContext.extendTimeLimit(by:)`.

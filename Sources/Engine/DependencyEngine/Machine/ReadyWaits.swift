@@ -34,7 +34,8 @@ struct ReadyWaits {
         }
     }
 
-    /// Removes and returns the waits that the machine's latest step has ended. `actions` is the result of that step.
+    /// Removes and returns the waits that can end after the latest message to `EngineMachine`. `actions` contains the
+    /// actions that the machine has returned for that message.
     mutating func update(after actions: [MachineAction], in machine: EngineMachine) -> [(
         wait: UInt64, outcome: Outcome
     )] {

@@ -1,7 +1,7 @@
 /// The jobs that must run again after a change of the graph.
 ///
-/// These jobs wait until the outdated workers have ended. Otherwise, a job could still read an outdated value through a
-/// deferred handle.
+/// These jobs wait until the workers that the change stops have ended. If a job started earlier, it could still read
+/// the outdated value of such a worker through a deferred handle.
 struct RepeatedJobs: Sendable {
     private var delays: [Int: (jobs: [ManifoldID], workerCount: Int)] = [:]
     private var lastDelay = 0

@@ -133,7 +133,7 @@ struct Scopes: Sendable {
         return prefixes
     }
 
-    /// Whether there is a prefix under this one. Nil stands for the whole graph.
+    /// Whether any prefix is nested under `prefix`. If `prefix` is nil, whether the graph has any prefix at all.
     func hasPrefixes(under prefix: String?) -> Bool {
         guard let prefix else { return !self.all.isEmpty }
         return self.all[prefix]?.children.isEmpty == false
@@ -142,8 +142,8 @@ struct Scopes: Sendable {
     /// The nearest parked prefix that contains the manifold or prefix with this name.
     func parkedPrefix(above name: String) -> String? { name.enclosingPrefixes.first { self.all[$0]?.isParked == true } }
 
-    /// Removes the declarations of these prefixes, and ends their parks. A prefix stays parked if it contains a prefix
-    /// that was installed separately.
+    /// Removes the declarations of these prefixes, and marks the prefixes as no longer parked. A prefix stays parked if
+    /// it contains another prefix that was installed separately and is still declared.
     mutating func removeDeclarations(_ prefixes: Set<String>) {
         for prefix in prefixes { self.change(prefix) { $0.declaration = nil } }
         for prefix in prefixes where self.all[prefix]?.isParked == true {

@@ -12,8 +12,8 @@ struct StopOrder: Sendable {
         var members: [ManifoldID] = []
         /// The components that this one uses, once for each input.
         var providers: [Int] = []
-        /// How many inputs lead from this component to other components that must stop first. At 0, the members of this
-        /// component may be asked to stop.
+        /// How many inputs connect this component to its users: the components that use it and must stop before it.
+        /// When this count is 0, the members of this component may be asked to stop.
         var userCount = 0
         var stoppingCount = 0
 
@@ -53,8 +53,8 @@ struct StopOrder: Sendable {
             }
             self.components.append(component)
         }
-        // Count the users of each component. Go in reverse order, because the array contains each component after its
-        // providers, and a count must be complete before it is passed on to them.
+        // Count the users that each component must wait for. In `components`, each component comes after its providers.
+        // So in reverse order, a component's own count is complete before the counts of its providers are updated.
         for index in self.components.indices.reversed() where !self.components[index].isDone {
             for provider in self.components[index].providers { self.components[provider].userCount += 1 }
         }
@@ -120,9 +120,10 @@ struct StopOrder: Sendable {
 struct StopOrders: Sendable {
     private var orders: [Int: (order: StopOrder, waitingCount: Int)] = [:]
     private var lastOrder = 0
-    /// For each manifold that waits to be asked to stop, the key in `orders` of the order that decides when.
+    /// Maps each manifold that waits for its turn to stop to the `StopOrder` that decides this turn. The value is a key
+    /// of `orders`.
     private var followed: [ManifoldID: Int] = [:]
-    /// For each stopping manifold, the orders that must record its end.
+    /// Maps each stopping manifold to the keys in `orders` of all orders that must be updated when its worker ends.
     private var containing: [ManifoldID: Set<Int>] = [:]
 
     func isTurn(of id: ManifoldID) -> Bool { self.followed[id] == nil }
@@ -157,8 +158,8 @@ struct StopOrders: Sendable {
         return due.sorted()
     }
 
-    /// Records that a manifold no longer waits to be asked to stop. Also deletes its order if no other manifold waits
-    /// in that order.
+    /// Records that a manifold no longer waits for its turn to stop. Also deletes its `StopOrder` if no other manifold
+    /// waits in that order.
     private mutating func endWait(of id: ManifoldID) {
         guard let number = self.followed.removeValue(forKey: id) else { return }
         self.orders[number]?.waitingCount -= 1

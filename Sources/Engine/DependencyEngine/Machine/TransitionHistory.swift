@@ -28,8 +28,8 @@ package struct TransitionHistory: Sendable {
     package static let capacity = 4_096
 
     private var ring: [Transition] = []
-    /// For each manifold index that was freed for reuse, the value of `count` at that time. Earlier transitions with
-    /// this index belong to a removed manifold, and are hidden.
+    /// Maps each manifold index that was freed for reuse to the total number of transitions (`count`) at that moment.
+    /// Older transitions with this index belong to the removed manifold, and are hidden.
     private var releases: [ManifoldID: Int] = [:]
     private var count = 0
     private var times: [Times] = []
@@ -83,7 +83,8 @@ package struct TransitionHistory: Sendable {
         self.times[id].lastTransition = at
     }
 
-    /// Hides everything about a manifold whose name is no longer used, so that another name can have its index.
+    /// Hides the recorded transitions and times of a manifold whose name is no longer used, so that another name can
+    /// reuse its index.
     mutating func forget(_ id: ManifoldID) {
         if id < self.times.count { self.times[id] = Times() }
         self.releases[id] = self.count

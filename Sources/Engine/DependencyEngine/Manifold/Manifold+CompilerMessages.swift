@@ -141,8 +141,8 @@ extension Manifold {
 
 // MARK: Wrong arguments of closures
 
-// These overloads are disfavoured. Otherwise, the message for a wrong number of arguments could list their types in
-// reverse.
+// These overloads are marked `@_disfavoredOverload`. Without that attribute, the compiler's message for a closure with
+// the wrong number of arguments could list the argument types in reverse order.
 
 @available(*, unavailable, message: "write the closure's arguments in the same order as the inputs in `needs:`")
 extension Manifold {

@@ -30,7 +30,8 @@ extension Manifold {
         fileID: StaticString = #fileID,
         line: UInt = #line
     ) -> Manifold {
-        // This closure is synchronous, because Swift 6.3 miscompiles an asynchronous one that extends a parameter pack.
+        // This closure is synchronous, because Swift 6.3 miscompiles an asynchronous closure that appends an argument
+        // to a parameter pack.
         let prepare = { @Sendable (values: InputValues, provide: Provide<Value>) in
             try bind(body, to: repeat (each input).received(from: values), provide)
         }
@@ -73,7 +74,8 @@ public struct Provide<Value: Sendable>: Sendable {
     }
 }
 
-/// Runs the closure of `Manifold.scoped` in a task that begins with the start function, and ends with the worker.
+/// The worker behind `Manifold.scoped`, which runs the user's closure in one task. The task begins during the start
+/// function, and keeps running until the worker ends.
 private struct ScopeWorker<Value: Sendable>: Worker {
     let value: Value
     private let task: Task<Void, any Error>

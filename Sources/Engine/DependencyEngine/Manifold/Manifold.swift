@@ -79,16 +79,17 @@ public struct Manifold: Sendable {
     package var liveness: Liveness?
     /// Whether the manifold was declared with `quarantinable()`.
     package var isQuarantinable = false
-    /// Whether a graceful shutdown stops this manifold and its users before it asks any other worker to drain. This
-    /// includes users with a deferred input.
+    /// Whether a graceful shutdown stops this manifold and its dependents first, before it asks any other worker to
+    /// finish its current work. Dependents that have only a deferred input on this manifold are included.
     package var stopsFirst = false
     /// Whether the manifold stays parked after its installation. It starts only when an operator resumes it, or resumes
     /// a manifold that requires it.
     package var startsOnRequest = false
     /// Whether this is a job that runs once for each request, and is not repeated after a failure or a reload.
     package var isManualJob = false
-    /// Whether the manifold was declared in a file such as `holdfast.yaml`, and not in Swift. A reload then does not
-    /// restart the worker just because `site` has changed, since `settings` contains the whole declaration.
+    /// Whether the manifold was declared in a file such as `holdfast.yaml`, and not in Swift. If so, a reload does not
+    /// restart the worker when only the declaration's location (`site`) has changed. Any real change shows up in
+    /// `settings`, which contains the whole declaration.
     package var isFromFile = false
     /// The reason to install the manifold as parked, such as a quarantine. Nil if the manifold may start.
     package var parkReason: String?

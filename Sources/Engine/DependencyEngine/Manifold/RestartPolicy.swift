@@ -28,8 +28,8 @@ public struct RestartPolicy: Sendable, Hashable {
     /// How much delays are changed at random, as a fraction from 0 to 1. For example, 0.2 makes a delay up to 20 %
     /// shorter or longer. A delay that an error asks for (see `Verdict.retry(after:because:)`) is never made shorter.
     public var jitter: Double
-    /// Earlier failures no longer count after the manifold has been ready for this time, or for twice its last restart
-    /// delay if that is longer.
+    /// How long a manifold must be ready until its earlier failures no longer count. If twice its last restart delay is
+    /// longer, that time applies instead.
     public var healthyAfter: Duration
     /// After this number of failures in a row, `exhausted` decides what happens next. For example, a budget of 4 allows
     /// the first attempt and three retries. The number must be at least 1. Nil means that there is no limit.

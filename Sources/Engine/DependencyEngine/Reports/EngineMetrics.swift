@@ -60,8 +60,8 @@ struct EngineMetrics {
             if handles.state.state == .starting { handles.startSeconds.recordNanoseconds(nanoseconds) }
             handles.readySeconds.recordNanoseconds(nanoseconds)
         case .stopping: handles.since = event.at
-        // While the engine waits for the dependents of a worker to end, it has not asked the worker itself to stop yet.
-        // If the worker ends by itself then, there was no `stopping` event, so there is no duration to record.
+        // Record no stop duration if there was no `stopping` event. This happens if a worker ends by itself while the
+        // engine still waits for the worker's dependents, and has not yet asked the worker to stop.
         case .stopped where handles.state.state != .stopping: break
         case .stopped: handles.stopSeconds.recordNanoseconds(nanoseconds)
         case .failed:
@@ -131,8 +131,9 @@ package struct StateTracker: Sendable {
         case .ready: self.state = .ready
         case .stopping: self.state = .stopping
         case .failed, .bounced:
-            // If the worker has already ended, this is the new state. If it still runs, the next event is `stopping`,
-            // and the manifold gets the state `next` when the worker has ended.
+            // After a failure, the manifold waits for its next start. If the worker has already ended, this state
+            // applies now. If the worker still runs, a `stopping` event follows, and `next` keeps the state until the
+            // worker has ended.
             self.next = willRetry ? .backingOff : .waiting
             self.state = self.next
         case .stopped, .abandoned: self.state = self.next

@@ -32,14 +32,15 @@ public struct Explanation: Sendable, Hashable, Codable {
         case retryInMilliseconds = "retry-in-ms"
     }
 
-    /// The manifolds that keep this one from running, and that do not wait for another manifold themselves.
+    /// The root causes: the manifolds that keep this one from running, and that are not themselves waiting for another
+    /// manifold.
     ///
     /// Each cause appears once, and causes that are reached through required inputs come first. If this manifold does
     /// not wait for another manifold, it is itself the first entry.
     public var rootCauses: [Explanation] { self.causes().map(\.cause) }
 
-    /// The first ten root causes as text, each with the shortest chain of dependents that leads to this manifold. Has
-    /// no final newline.
+    /// The first ten root causes as text, without a final newline. Each cause is shown with the shortest chain of
+    /// dependents that leads from it to this manifold.
     public var text: String { self.text(describing: \.line) }
 
     /// Returns the root causes as text.

@@ -10,8 +10,8 @@ public struct Setting<Value: Equatable & Sendable>: Input {
     /// Creates settings that never change, for example for a test.
     public init(_ value: Value) { self.value = value }
 
-    /// The value from the latest reload of the settings. During a reload, the closure that declares the graph of the
-    /// agent or of a plugin already gets the new value.
+    /// The value from the latest reload of the settings. While a reload calls the closure that declares the graph of an
+    /// agent or a plugin, this property already returns the new value inside that closure.
     public var current: Value {
         Graph.isBeingDeclared ? self.value : self.source?.latest().flatMap { $0 as? Value } ?? self.value
     }
@@ -36,7 +36,8 @@ public struct Setting<Value: Equatable & Sendable>: Input {
         return part
     }
 
-    /// Passes the value and its source to the manifold, so that a reload can compare it.
+    /// Passes the value to the manifold, together with a way to read its latest value. A reload compares the two to
+    /// decide whether the manifold must restart.
     @_documentation(visibility: internal)
     public var edges: [InputEdge] { [InputEdge(DeclaredSetting(self.value, source: self.source))] }
 

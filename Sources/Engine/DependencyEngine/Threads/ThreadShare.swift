@@ -6,8 +6,9 @@ import DequeModule
 /// The limit begins at the number of cores, because more threads would only make each computing job slower. The limit
 /// grows while jobs block. Each worker has its own limit, so the requests of a busy server do not delay other workers.
 struct ThreadShare<Job> {
-    /// After this many calls of `adjust` in which no job has ended, the limit grows even if the jobs compute and do not
-    /// block. Otherwise, endless computations would keep the worker's other tasks from ever running.
+    /// The number of calls of `adjust` without any job ending, after which the worker may use one more thread even
+    /// though its jobs are computing and not blocked. Without this, endless computations would keep the worker's other
+    /// tasks from ever running.
     static var patience: Int { 100 }
 
     private let cores: Int
@@ -48,8 +49,8 @@ struct ThreadShare<Job> {
     /// - Parameter isComputing: whether the worker's latest jobs use all cores.
     mutating func adjust(isComputing: Bool) -> Job? {
         self.checksWithoutEnd += 1
-        // While jobs still end, grow to at most 16 jobs per core. Jobs that only wait for the same lock also look
-        // blocked, and more threads would not help them.
+        // If the jobs seem blocked but some of them still end, raise the limit to at most 16 jobs per core. Such jobs
+        // may only be waiting for the same lock, and more threads would not help them.
         let hasShortCalls = !isComputing && self.limit < 16 * self.cores
         if hasShortCalls || self.checksWithoutEnd > (isComputing ? Self.patience : 1) {
             self.limit = self.admittedCount + 1

@@ -14,8 +14,9 @@ final class WorkerThreads: TaskExecutor {
 
     /// The highest number of threads.
     private static let limit = 2_048
-    /// The highest number of threads as long as the existing threads still begin new jobs. It is lower than `limit`,
-    /// because threads that only wait for the same lock also look blocked, and more threads would not help them.
+    /// The highest number of threads while the existing threads still make progress, that is, still begin new jobs. It
+    /// is lower than `limit`, because such threads may look blocked only because they wait for the same lock. More
+    /// threads would not help them.
     private static let limitWithProgress = 128 + coreCount
     /// How long jobs may wait for a thread before another one is added.
     private static let longestWait = Duration.milliseconds(10)
@@ -55,8 +56,8 @@ final class WorkerThreads: TaskExecutor {
         var threads: [Activity] = []
         /// The number of threads that sleep and were not woken yet.
         var sleepingCount = 0
-        /// Whether a thread was woken and has not looked for a job yet. No other thread is woken meanwhile, because
-        /// this thread wakes the next one if more jobs wait.
+        /// Whether a thread was woken and has not looked for a job yet. While this is true, no other thread is woken.
+        /// The woken thread itself wakes the next one if more jobs are waiting.
         var isWaking = false
         /// How many jobs the threads have begun.
         var begunCount = 0
@@ -214,7 +215,7 @@ final class WorkerThreads: TaskExecutor {
                 if isNeeded { state.sleepingCount += 1 } else { state.threads.removeAll { $0 === activity } }
                 return (nil, isNeeded)
             }
-            // The previous worker must not be destroyed while the lock is held.
+            // Keep the previous job's worker alive until here, so that it is not destroyed while the lock is held.
             withExtendedLifetime(previous) {}
             if mustCountSeconds { self.countSecond() }
             if mustWake { self.wakeUp.signal() }

@@ -90,9 +90,10 @@ extension WorkerContext {
                 if self.stop.isRequested { errorInStop = error } else { self.fail(with: error) }
                 await self.stop.wait()
             }
-            // Wait until all workers under the permit have ended. Usually they end before this worker. But if one of
-            // them has failed, the engine can stop this worker while the dependents of the failed worker still run.
-            // This wait needs no time limit, because each of those workers has its own.
+            // Wait until all workers that run under the permit have ended. Usually they end before the current worker,
+            // which holds the permit. But if one of them has failed, its own dependents may still be running when the
+            // engine stops the current worker. This wait needs no time limit, because each of those workers has its own
+            // limit.
             if !coverage.workers.isEmpty { self.extendTimeLimit(by: .longestDelay) }
             await coverage.untilWorkersHaveEnded()
             return errorInStop
@@ -106,8 +107,8 @@ extension WorkerContext {
         try await coverage.permit.untilRequested()
         self.bounce(coverage.permit.endReason)
         try await self.clock.sleep(for: coverage.permit.untilLost())
-        // Do not cancel workers that run a program, because that would kill the program before the end of its grace
-        // period.
+        // Cancel the workers under the lost permit, except those that run an external program. Cancelling such a worker
+        // would kill its program before the end of the program's grace period.
         for handle in coverage.workers where !(handle.started?.worker is any GuardedWorker) {
             handle.sendUnlessEnded(.lostPermit)
         }

@@ -6,8 +6,8 @@ package protocol Permit: Sendable {
     var token: UInt64 { get }
     /// The environment variables that describe the permit to a program that runs under it.
     var environment: [String: String] { get }
-    /// The times by which programs under this permit must end. A request by another holder does not move these times,
-    /// so that the workers have time to stop in dependency order.
+    /// The times by which programs that run under this permit must end. These times do not change when another holder
+    /// requests the permit, so that the workers have time to stop in dependency order.
     var deadlines: ProgramDeadlines { get }
     /// Explains why the work must end: why a deadline has passed, or why another holder has requested the permit.
     var endReason: String { get }
@@ -51,8 +51,8 @@ package struct Permits: Sendable {
     /// Explains why one of the `deadlines` has passed.
     package var endReason: String { self.all.min { $0.deadlines.stop < $1.deadlines.stop }?.endReason ?? "" }
 
-    /// The environment variables of the permit that this worker holds. If the worker holds no permit but exactly one
-    /// permit covers it, the variables of that permit.
+    /// The environment variables of the permit that this worker holds. If the worker holds no permit itself but works
+    /// under exactly one permit of another worker, these are the variables of that permit.
     package var environment: [String: String] {
         guard let first = self.all.first else { return [:] }
         var environment = (self.own ?? (self.all.count == 1 ? first : nil))?.environment ?? [:]

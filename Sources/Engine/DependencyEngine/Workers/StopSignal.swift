@@ -57,8 +57,8 @@ struct WorkerTasks: Sendable {
         var stage = Stage.startFunction
         /// The task that currently runs the start function or the worker.
         var task: Task<Void, Never>?
-        /// Whether the engine has cancelled the code that runs now: the start function, or later the worker. This
-        /// becomes false when the worker begins, so that the worker can clean up even if its start function was
+        /// Whether the engine has cancelled the code that runs now, which is first the start function and later the
+        /// worker. The flag is reset when the worker begins. So the worker can clean up even if its start function was
         /// cancelled.
         var isCancelled = false
         /// Whether the worker got a new task, because the task of its start function was cancelled.
@@ -87,9 +87,9 @@ struct WorkerTasks: Sendable {
         var isReporting = false
         /// Whether the worker has used a thread for some seconds without a pause.
         var hasBlockedThread = false
-        /// The values of the inputs. `WorkerHandle` removes them from here and passes them to the start function.
-        /// If `task` captured them instead, the outputs of other workers would stay in memory for as long as this
-        /// worker runs.
+        /// The values of the inputs, until `WorkerHandle` removes them from here and passes them to the start function.
+        /// The closure of `task` does not capture them, because that would keep the outputs of other workers in memory
+        /// for as long as this worker runs.
         var inputs: [InputValues.Entry] = []
         fileprivate var lastWaiter: UInt32 = 0
         /// One of the tasks that wait for a phase. `moreWaiters` contains the others. Usually there is only one such

@@ -217,8 +217,8 @@ public struct WorkerContext: Sendable {
 }
 
 extension WorkerContext {
-    /// Asks the engine to restart the worker, because its lease is running out. The stop does not wait for workers that
-    /// only have a deferred handle to it.
+    /// Asks the engine to restart the worker, because its lease is running out. The engine stops the worker without
+    /// waiting for the dependents that only have a `Deferred` handle to it.
     package func bounce(_ reason: String) {
         self.send(.requestsBounce(reason))
     }
@@ -230,8 +230,8 @@ extension WorkerContext {
     /// Gives the worker at least this much time from now to become ready, to stop, or to send its next heartbeat.
     package func extendTimeLimit(by time: Duration) { self.send(.needsTime(time)) }
 
-    /// Replaces the time limit for heartbeats, or turns it off if `limit` is zero. Has no effect if the liveness is
-    /// probed.
+    /// Replaces the time limit for heartbeats, or turns it off if `limit` is zero. Has no effect if the manifold uses
+    /// `Liveness.probed` instead of heartbeats.
     package func expectHeartbeats(within limit: Duration) { self.send(.heartbeatLimit(limit)) }
 
     /// Registers a function that sends a Unix signal to the worker's external program, and returns whether a program

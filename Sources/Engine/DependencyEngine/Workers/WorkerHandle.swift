@@ -57,8 +57,8 @@ final class WorkerHandle: TaskExecutor {
     private func createTask(for started: Manifold.StartedWorker?) {
         let task = Task(executorPreference: self) { await self.run(started) }
         let isCancelled = self.tasks.state.withLock { state -> Bool in
-            // The task of a cancelled start function may already have created and stored a second task for the worker.
-            // Do not overwrite that second task with the first.
+            // Do not store this task if the worker already has a newer one. If the start function was cancelled, its
+            // task creates a second task for the worker, and may have stored it before this code runs.
             guard state.stage != .ended, state.hasSecondTask == (started != nil) else { return false }
             state.task = task
             return state.isCancelled
@@ -130,7 +130,8 @@ final class WorkerHandle: TaskExecutor {
     @inline(never)
     private func start(or started: Manifold.StartedWorker?) async throws -> Manifold.StartedWorker? {
         if let started { return started }
-        // Do not store the values of the inputs here, because they must be released before the worker runs.
+        // Pass the values of the inputs directly to the start function. A local variable would keep them in memory, but
+        // they must be released before the worker runs.
         do {
             return self.begin(try await self.manifold.start(self.takeValues()))
         } catch let error where self.tasks.state.withLock({ $0.isCancelled || $0.phase == .stopping }) {
@@ -166,8 +167,8 @@ final class WorkerHandle: TaskExecutor {
 
     var started: Manifold.StartedWorker? { self.tasks.state.withLock { $0.started } }
 
-    /// Implements `WorkerContext.ready()`. The start function can call `ready()` before there is a worker, so `begin`
-    /// calls this method again.
+    /// Implements `WorkerContext.ready()`. The start function can call `ready()` before it has returned a worker. In
+    /// that case, `begin` calls this method again once the worker exists.
     private func reportReady() {
         guard self.readiness.isSignalled else { return }
         guard !self.manifold.isJob else {

@@ -10,16 +10,16 @@ final class EngineLog: Sendable {
     let recorderLevel = Logger.Level.debug
     let clock: EngineClock
     /// Protects the flight recorders (recent log lines) of all workers. One lock is enough, because it is held only for
-    /// a moment. Its value is unused. With `Void`, ThreadSanitizer reports a false race; see
-    /// `findings/thread-sanitizer-empty-property.sh`.
+    /// a moment. The `Bool` in the lock is unused. It is not `Void`, because ThreadSanitizer would then report a false
+    /// race; see `findings/thread-sanitizer-empty-property.sh`.
     let recorderLock = Locked(false)
 
     init(_ logger: Logger, _ configuration: EngineConfiguration, clock: EngineClock) {
         self.logger = logger
         // `SwiftLogNoOpLogHandler` writes nothing, so do not record lines for it either.
         let isUsed = !(logger.handler is SwiftLogNoOpLogHandler) && self.recorderLevel < logger.logLevel
-        // Record no lines in an agent that runs external programs. After a failure, the recorded output of a probe
-        // would look like output of the program itself.
+        // Record no lines in an agent that runs external programs. Recorded lines are logged after a failure, and the
+        // output of a health check would then be mistaken for output of the program itself.
         self.recorderCapacity = isUsed && !configuration.speaksOfPrograms ? 16 : 0
         self.clock = clock
     }
@@ -126,8 +126,8 @@ struct WorkerLogHandler: LogHandler {
 
     /// The lowest level of the lines that this handler receives.
     ///
-    /// If the worker has set a level for its logger, this is that level. Otherwise, it can be lower than the level of
-    /// the log, because the `FlightRecorder` needs more lines.
+    /// If the worker has set a level for its logger, that level applies. If not, this level can be lower than the level
+    /// of the engine's log, because the `FlightRecorder` also needs the lines below that level.
     var logLevel: Logger.Level {
         get {
             if let level = self.changes?.level { return level }

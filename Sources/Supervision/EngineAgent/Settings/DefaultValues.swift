@@ -4,7 +4,8 @@ final class DefaultValues: Encoder {
     private var values: [String: Any]?
     private var isPlain = true
 
-    /// Returns nil for other kinds of values, such as numbers, lists and enumerations.
+    /// Returns the members of a structure or a dictionary by their coding keys. Returns nil for other kinds of values,
+    /// such as numbers, lists and enumerations.
     static func of(_ value: Any) -> [String: Any]? {
         let encoder = DefaultValues()
         try? (value as? any Encodable)?.encode(to: encoder)

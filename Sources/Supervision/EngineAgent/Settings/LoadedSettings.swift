@@ -72,7 +72,8 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
         self = new
     }
 
-    /// Declares the workers of a plugin that has been added. `latest` contains the settings that running workers see.
+    /// Returns the graph of workers of a plugin that was added with `addPlugin`. The running workers later read their
+    /// current settings from `latest`.
     func graph<Plugin: EnginePlugin>(of type: Plugin.Type, named name: String, origin: String, latest: Locked<Self>)
         throws -> Graph
     {
@@ -136,12 +137,12 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
         guard let setting = self.byKey[key] else { return false }
         let isDeclared = (0...key.count).contains { length in
             let value = self.byKey[Array(key.prefix(length))]?.value as Any
-            // In a list, also accept a value that is not new, because an element can move to another index and keep its
-            // worker.
+            // Usually only a value that is new for its worker counts. If the setting is inside a list, an unchanged
+            // value counts too, because a list element can move to another index while its worker stays the same.
             return changes.settings.contains { ($0.isNew || self.isInList(key)) && areEqual($0.value, value) }
         }
-        // A setting can also add or remove workers without being an input of any of them, for example if it is a
-        // Boolean.
+        // Some settings, such as Booleans, only switch workers on or off, and are not an input of any worker. For such
+        // a setting, any added or removed worker counts as an effect.
         let isSwitch =
             setting.value is Bool || setting.value == nil || old.byKey[key]?.value == nil
             || setting.parts != old.byKey[key]?.parts

@@ -143,7 +143,8 @@ struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
                     "unknown setting \"\((self.key + [unknown]).dotted)\": remove it, or use a name such as \(similar ?? names)"
             )
         }
-        // Also visit the parts that were read through a nested container, such as an enum's associated values.
+        // Also check the keys inside each part that was read through a nested container, such as an enum's associated
+        // values.
         for name in setting.parts where self.results.settings[self.key + [name]]?.value == nil {
             var part = self
             part.key.append(name)

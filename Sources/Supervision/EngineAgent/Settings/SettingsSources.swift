@@ -72,7 +72,8 @@ struct SettingsSources: Sendable {
         for (name, value) in environment where name.hasPrefix(self.prefix) {
             self.variables[String(name.dropFirst(self.prefix.count))] = value
         }
-        // Kubernetes sets these variables if a service has the agent's name.
+        // Ignore variables such as PREFIX_SERVICE_HOST and PREFIX_PORT_80_TCP. They are not settings: Kubernetes sets
+        // them if one of its services has the same name as the agent.
         if self.variables["SERVICE_HOST"] != nil, environment["KUBERNETES_SERVICE_HOST"] != nil {
             self.variables = self.variables.filter {
                 "\($0)=\($1)".prefixMatch(of: /SERVICE_(HOST|PORT)|PORT_\d|PORT=\w+:/) == nil
@@ -103,8 +104,9 @@ struct SettingsSources: Sendable {
             + (self.credentials[name] == nil ? [] : [Self.credentialsVariable])
     }
 
-    /// Whether an environment variable or a credential sets a key inside `key`. For example, CACHE_SIZE sets
-    /// `cache.size`, unless `siblings` contains a key called `cacheSize`.
+    /// Whether an environment variable or a credential sets a key inside the section `key`. For example, CACHE_SIZE
+    /// sets `size` inside the section `cache`. But if `siblings`, the keys next to the section, contain `cacheSize`,
+    /// the variable belongs to that key instead.
     func hasOverride(inside key: SettingKey, siblings: some Sequence<String>) -> Bool {
         let prefix = key.variableName + "_"
         let others = siblings.map { (key.dropLast() + [$0]).variableName }.filter { $0.hasPrefix(prefix) }

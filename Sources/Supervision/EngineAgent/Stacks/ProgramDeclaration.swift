@@ -54,8 +54,8 @@ struct ProgramDeclaration: AgentSettings {
     }
 
     /// How long the program may go without a sign of health before it is restarted. Zero means no limit. By default,
-    /// only a program that declares a lease and a probe has a limit, so that it releases the lease if its probe keeps
-    /// failing.
+    /// there is a limit only if the program declares both a lease and a probe (a health check). The limit makes such a
+    /// program release its lease if the probe keeps failing.
     private var watchdogLimit: Duration {
         self.watchdog
             ?? (self.lease == nil || self.probe.isEmpty ? .zero : self.probeInterval * ProbeRules.failureLimit)
@@ -78,12 +78,13 @@ struct ProgramDeclaration: AgentSettings {
         return copy
     }
 
-    /// The declaration to use if an operator starts the program while the agent already runs. It turns `ends-stack`
-    /// off, so that the end of this program does not stop all others.
+    /// The declaration to use if an operator starts the program while the agent already runs. It turns off the key
+    /// `ends-stack`, which would make the end of this program stop all other programs.
     var onRequest: Self {
         guard self.endsStack else { return self }
         var copy = self
-        // Treat the program as a job, unless it reports its readiness or has a probe. In that case, it is a server.
+        // A program that reports its readiness or has a probe is a server. Treat any other program as a job, which runs
+        // once and ends.
         (copy.endsStack, copy.manual, copy.job) = (false, true, !self.notify && self.probe.isEmpty)
         return copy
     }
@@ -225,8 +226,9 @@ struct ProgramDeclaration: AgentSettings {
         }
         .readiness(self.readiness)
         .stopping(graceful: self.stopTimeout)
-        // A program with `ends-stack` normally shuts the agent down with its exit status. If the program cannot start
-        // or misses a time limit, there is no such status, so this restart policy shuts the agent down instead.
+        // The end of a program with the key `ends-stack` normally shuts the agent down with the program's exit status.
+        // There is no such status if the program cannot start or misses a time limit. For these cases, this restart
+        // policy shuts the agent down after the first failure.
         .restart(self.endsStack ? RestartPolicy(budget: 1, exhausted: .endEngine(code: EXIT_FAILURE)) : .standard)
         manifold.form = self.job ? .job : .worker
         manifold.hasProbe = !self.probe.isEmpty

@@ -19,7 +19,8 @@ package struct Stack: Sendable {
     /// The programs that the user has named on the command line. If it is empty, all programs run except those with the
     /// key `manual`.
     var selection: [String] = []
-    /// The status with which the agent must exit, because of a program with `ends-stack`.
+    /// The status with which the agent must exit. It is set when a program with the key `ends-stack` ends, which shuts
+    /// the agent down.
     let exitStatus = Locked<Int32?>(nil)
 }
 
@@ -64,8 +65,9 @@ struct ProgramSet {
             engine?.shutdown()
         }
         manifold.startsOnRequest = startsOnRequest
-        // If a selected program has `ends-stack`, limit how often the programs that it needs may fail. Otherwise,
-        // `run tests` would wait forever for a migration that always fails.
+        // The user may have selected a program whose end shuts the agent down (`ends-stack`), as in `run tests`. Limit
+        // how often the programs that it needs may fail. Without a limit, `run tests` would wait forever for a
+        // migration that always fails.
         let awaited = self.inputs(of: selection.filter { self.programs[$0]?.endsStack == true })
         if awaited.contains(entry.name), !entry.declaration.endsStack {
             let attempts = exchange(&manifold.isManualJob, with: false) ? 1 : 3
@@ -103,7 +105,7 @@ struct ProgramSet {
             }
         }
         // Reject a program that needs another program with the same lease, because both could never hold it at once.
-        // The needed program may be a job, because a job releases its lease before its dependents start.
+        // This is allowed if the needed program is a job, because a job releases its lease before its dependents start.
         guard let lease = program.lease,
             let holder = self.inputs(of: [entry.name]).sorted().first(where: {
                 self.programs[$0]?.lease == lease && self.programs[$0]?.job == false
