@@ -42,7 +42,8 @@ struct APIRouter: Sendable {
     let limits: SessionLimits
     /// False if the metrics have a port of their own.
     var servesMetrics = true
-    /// Returns whether this controller would create a second cluster if it lost its data. May block.
+    /// Returns whether this controller's settings would make it create a new cluster on its own after losing its data.
+    /// There would then be two clusters. May block.
     var canFoundAlone: @Sendable () -> Bool = { false }
 
     /// Routes a request on the port for clients. Other controllers also connect to this port, unless they have been

@@ -30,8 +30,8 @@ package struct APIServerOptions: Sendable {
     package var monitoredLeases: @Sendable () -> [MonitoredLease] = { [] }
     /// The file in which the server saves the accounts.
     package var accountsFile: String?
-    /// Returns whether this controller would create a second cluster if it lost its data, even while the other
-    /// controllers keep theirs. May block.
+    /// Returns whether this controller's settings would make it create a new cluster on its own after losing its data.
+    /// There would then be two clusters, because the other controllers keep their data. May block.
     package var canFoundAlone: @Sendable () -> Bool = { false }
     /// How long calls may take to finish when the server stops. After this time, their connections are closed.
     package var grace = Duration.seconds(2)
@@ -46,7 +46,8 @@ package struct APIServerOptions: Sendable {
 }
 
 extension Manifold {
-    /// The API server. Its inputs are deferred, so client connections stay open when another worker restarts.
+    /// Declares the API server, which keeps running when the workers that it uses restart (its inputs are deferred), so
+    /// that client connections stay open.
     ///
     /// The server starts when this controller's identity is available, because TLS needs the certificate in it. If the
     /// identity changes later, only new connections use the new one. So certificates can be renewed without

@@ -204,8 +204,8 @@ package struct APIServerWorker: Worker {
             }
             self.services.logThrottledAccounts()
             self.services.audit.summarize()
-            // After many clients have disconnected, release free memory every 5 s for a minute, because the memory of
-            // their leases becomes free only when the leases expire.
+            // If about half of the clients have disconnected, return free memory to the kernel. Repeat that every 5 s
+            // for a minute, because the memory for these clients' leases becomes free only when the leases expire.
             if self.server.connectionCount < mostConnections / 2 - 2 { (mostConnections, releasesLeft) = (0, 12) }
             guard releasesLeft > 0 else { continue }
             releasesLeft -= 1

@@ -6,8 +6,8 @@ import HoldfastResources
 import HoldfastUtilities
 import NIOCore
 
-/// The parts of the controller that the API methods use. The workers behind the `Deferred` handles may stop and start
-/// while client connections stay open.
+/// The parts of the controller that the API methods use. A `Deferred` property refers to another worker, which may stop
+/// and restart while client connections stay open.
 final class APIServices: Sendable {
     let currentIdentity: CurrentIdentity
     let leases: Deferred<any LeaseService>

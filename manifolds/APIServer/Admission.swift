@@ -64,9 +64,9 @@ extension APIServices {
         }
         let new = request.controller
         var addresses = [new.peerAddress ?? new.address]
-        // If the new controller has a different peer address than the member that it replaces, an answer from that
-        // address does not prove that it runs on the member's host. So also check the address for clients, which both
-        // share.
+        // The new controller must prove that it runs on the host of the member that it replaces. Its peer address (the
+        // address for other controllers) proves this only if the member had the same one. If the two differ, also check
+        // the address for clients, which is always the same for both.
         if self.identity.controllers.contains(where: {
             $0.id == request.replacedID && $0.peerAddress != new.peerAddress
         }) {

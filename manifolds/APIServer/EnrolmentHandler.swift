@@ -38,8 +38,9 @@ package struct EnrolmentHandler: RPCHandler {
     }
 
     package func route(_ request: HTTPRequest, as identity: ControllerIdentity) -> RouteDecision {
-        // A member of a cluster accepts only callers that have the cluster's secret. A controller without data (`admit`
-        // is `nil`) must also answer the leader, so it accepts any certificate that TLS has verified.
+        // Decide which callers to accept. If this controller is a member of a cluster, the caller must have the
+        // cluster's secret. If this controller has no data yet (`admit` is `nil`), the leader must be able to call it
+        // too, so any certificate that TLS has verified is enough.
         guard let certificate = request.peerCertificate,
             self.admit == nil || ClusterSecret.isProved(by: certificate, to: identity)
         else {

@@ -45,11 +45,12 @@ extension ClusterView {
     /// Packaging/monitoring/alerts.yml.
     func findAlarms() -> [Alarm] {
         let offsets = self.controllers.filter { self.report(of: $0) != nil }.map(\.clockOffset).sorted()
-        // With only two clocks, there is no majority, so assume that this controller's clock is correct.
+        // Compare each controller's clock with the median of all clocks. With fewer than three clocks, there is no
+        // meaningful median, so compare with this controller's own clock (offset 0).
         let median = offsets.count > 2 ? offsets[offsets.count / 2] : 0
         var alarms = self.clusterAlarms
-        // Raise alarms about leases only while there is a leader. Otherwise this controller's copy of the leases may be
-        // outdated.
+        // Raise alarms about leases only while there is a leader. Without a leader, this controller's copy of the
+        // leases may be outdated.
         if self.report(of: self.id)?.leader != nil { alarms += self.monitoredLeases.compactMap(self.alarm) }
         for controller in self.controllers {
             let report = self.report(of: controller)
@@ -208,7 +209,8 @@ extension ClusterView {
         // other releases may encode the same state differently.
         let digests = self.controllers.compactMap { self.report(of: $0) }
             .filter { $0.version == report.version && $0.digest?.index == report.digest?.index }.map(\.digest)
-        // Raise the alarm for this controller unless a majority of the compared controllers has the same digest.
+        // Raise an alarm about the reporting controller if its digest (the hash of its lease state) is not shared by a
+        // majority of the compared controllers.
         if let digest = report.digest, digests.count(where: { $0 == digest }) * 2 <= digests.count {
             alarms.append(
                 Alarm(
@@ -297,8 +299,8 @@ extension Alarm {
                     "Resume it on that controller's page, or run 'holdfast engine resume \(problem.worker) --controller \(id)'."
                 )
             case .ready:
-                // The worker was ready when the report was made. But the report can be seconds old, so the text
-                // mentions only the past failures.
+                // The worker has failed repeatedly, but was running again when the report was made. The report can be
+                // seconds old, so the text does not say that the worker runs now.
                 ("has failed several times", "This alarm ends when it has worked for a minute or two.")
             default: ("fails", "Remove the cause of its error. It restarts by itself.")
             }

@@ -10,8 +10,8 @@ import HoldfastUtilities
 import Logging
 
 extension Manifold {
-    /// Exchanges reports with the other controllers every second, and provides the state of the whole cluster. The
-    /// alarms, the readiness and the choice of a new leader depend on it.
+    /// Exchanges reports with the other controllers every second, and provides the state of the whole cluster. That
+    /// state is used to raise alarms, to answer readiness probes, and to choose a new leader.
     ///
     /// - Parameter workers: returns the state of this controller's workers.
     package static func clusterReports(workers: @escaping @Sendable () async -> EngineReport) -> Manifold {

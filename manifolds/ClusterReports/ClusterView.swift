@@ -115,9 +115,9 @@ struct ClusterView: Sendable {
         (self.report(of: id)?.links ?? []).filter { link in
             guard !link.connected else { return false }
             guard id == self.id else { return self.report(of: link.id)?.link(to: id)?.connected == false }
-            // The link counts as broken only if a third controller still reaches the other end. Ignore reports from
-            // just after the disconnection: if the other end has stopped, the third controller may not have noticed
-            // yet.
+            // The other end may simply have stopped. So the link counts as broken only if a third controller reports
+            // that it is still connected to the other end. Ignore reports from just after the link was lost, because
+            // the third controller may not have noticed the stop yet.
             let earliest = self.controllers.first { $0.id == link.id }?.lastConnected.map { $0 + Self.silence } ?? .zero
             return self.controllers.contains {
                 $0.lastHeard > earliest && self.report(of: $0)?.link(to: link.id)?.connected == true
@@ -150,7 +150,8 @@ struct ClusterView: Sendable {
     /// all of them.
     var linkProblem: String? {
         let hasReports = self.controllers.contains { $0.id != self.id && $0.report?.links != nil }
-        // The only voter of a cluster can be the leader without receiving reports from other controllers.
+        // Without reports from other controllers, it is unknown which links are broken, so report a problem. The leader
+        // is exempt, because it may be the cluster's only voter, which needs no other controller.
         guard hasReports || self.leader?.id == self.id else { return "no other controller has reported its links yet" }
         return self.brokenLinks(of: self.id).first.map { "no link to controller \($0.id) at \($0.address)" }
     }

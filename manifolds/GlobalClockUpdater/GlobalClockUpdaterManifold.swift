@@ -21,7 +21,7 @@ extension Manifold {
 /// time.
 struct GlobalClockUpdaterWorker: Worker {
     /// The longest time between two requests. Without other log entries, global time stands still between two requests.
-    /// So a replica can show a remaining lease time that is too long by up to this value.
+    /// So the remaining time that a controller shows for a lease can be too long by up to this interval.
     static let interval = Duration.seconds(1)
     /// The shortest time between two requests. Until Raft has applied the requested log entry, `nextExpiry` still
     /// returns the expiry that caused the request. Without this limit, the worker would request log entries without a
@@ -47,8 +47,8 @@ struct GlobalClockUpdaterWorker: Worker {
     /// `interval` from now.
     private func nextExpiry() -> Uptime {
         let remaining = self.raft.read { state -> UInt64? in
-            // Global time is rounded down to whole milliseconds. Without the additional millisecond, the log entry
-            // could contain a time just before the expiry.
+            // Add one millisecond, because global time is rounded down to whole milliseconds. The requested log entry
+            // could otherwise get a time just before the expiry, and the lease would not expire yet.
             state.nextExpiry.map { state.globalTime.milliseconds(until: $0) + 1 }
         }
         return self.clock.now + min(Self.interval, .milliseconds(remaining.map { Int64(clamping: $0) } ?? .max))

@@ -74,7 +74,7 @@ struct OverloadReports {
 
         var summary: String {
             let counts = self.rejected.map { "\($0): \($1)" }.sorted().joined(separator: ", ")
-            // The first rejection was in the second before `start`.
+            // Add one second, because the first rejection happened in the second before the check that set `start`.
             let seconds = (self.lastRejection - self.start).components.seconds + 1
             return "rejected \(self.rejected.values.reduce(0, +)) operations in \(seconds) s (\(counts))"
         }
@@ -89,7 +89,8 @@ struct OverloadReports {
         var overload = self.current.take() ?? Overload(start: now, lastRejection: now, nextReport: now)
         for kind in OperationKind.allCases {
             let (old, new) = (previous[kind, .shed], statistics[kind, .shed])
-            // The counters start at zero when the lease manager restarts.
+            // If the counter has decreased, the lease manager has restarted and counts from zero again. The whole new
+            // value is then the increase.
             let count = new >= old ? new - old : new
             guard count > 0 else { continue }
             overload.rejected[kind, default: 0] += count

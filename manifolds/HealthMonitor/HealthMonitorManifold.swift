@@ -55,7 +55,8 @@ struct HealthMonitorWorker: Worker {
 
     func run(_ context: WorkerContext) async throws {
         try await context.untilStopped {
-            // The checks have separate tasks, because a call to a hung disk can block.
+            // Check the workers and the disk in separate tasks, so that a call that blocks on a hung disk does not stop
+            // the checks of the workers.
             try await withThrowingDiscardingTaskGroup { group in
                 group.addTask { try await self.watchWorkers(context) }
                 group.addTask { try await self.watchResources(context) }
@@ -83,7 +84,8 @@ struct HealthMonitorWorker: Worker {
         let status = self.raft.current?.status
         var down: [WorkerOutage] = []
         for worker in EssentialWorker.allCases {
-            // The clock updater starts only when this controller leads, and a single controller needs no forwarder.
+            // Skip workers that are not expected to run. The worker that advances global time runs only on the leader.
+            // The worker that receives operations from followers is not needed in a cluster of one controller.
             if worker == .clockUpdater, status?.isServing != true { continue }
             if worker == .forwarder, self.identity.current?.controllers.count == 1 { continue }
             if let why = try? await self.engine.why(worker.rawValue), let outage = WorkerOutage(worker, why) {
@@ -102,8 +104,9 @@ struct HealthMonitorWorker: Worker {
     /// continues to serve in the meantime.
     private func handOver() async {
         let followers = self.clusterReports.current?.possibleLeaders
-        // If no follower is fit to lead, keep the leadership, because a new leader would only transfer it again. If the
-        // worker `cluster-reports` is not running, `followers` is `nil`, and Raft chooses the new leader.
+        // If no follower is healthy enough to lead, keep the leadership, because an unhealthy new leader would transfer
+        // the leadership again. `followers` is `nil` if the worker `cluster-reports` is not running. In that case,
+        // continue, and let Raft choose the new leader.
         guard followers != [] else { return }
         try? await self.raft.current?.administration?.transferLeadership(to: followers?.randomElement())
     }

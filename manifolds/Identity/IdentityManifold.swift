@@ -17,7 +17,8 @@ extension Manifold {
     package static func identity(last: LastIdentity, tls: @escaping @Sendable () -> TLSSettings) -> Manifold {
         Manifold(.identity, needs: .dataDirectory) { directory in
             let identity = try last.load(from: directory)
-            // Ignore an error here, because the worker applies the settings again and logs the error.
+            // Apply the TLS settings now, but ignore an error. The worker applies them again when it runs, and logs the
+            // error then.
             _ = try? identity.certificates.apply(tls(), now: Date())
             let file = directory.file("addresses.json")
             try? HostResolver.shared.remember(

@@ -11,8 +11,9 @@ extension Manifold {
             $0.flag
         }
         .readiness(.signalled)
-        // After repeated changes of the leader, the engine delays the restart. Keep the delay short, because without
-        // the flag, no worker of the leader runs.
+        // This worker restarts whenever the controller loses the leadership, and the engine delays repeated restarts.
+        // Limit that delay to a second, because the workers that only the leader runs cannot start without this
+        // worker's flag.
         .restart(RestartPolicy(maximumDelay: .seconds(1)))
     }
 }
@@ -31,8 +32,8 @@ struct LeaderFlagWorker: Worker {
 
     private func watch(_ context: WorkerContext) async throws {
         var isReady = false
-        // Wait on purpose, without a deadline for becoming ready, because it is normal for a follower to stay in this
-        // state.
+        // Tell the engine that this wait is intended, so that it sets no deadline for the worker to become ready. On a
+        // follower, it is normal to wait here indefinitely.
         context.waits(for: "this controller to become the leader", onPurpose: true)
         for await status in self.raft.statusChanges() {
             let isServing = status.role == .leader && status.isServing

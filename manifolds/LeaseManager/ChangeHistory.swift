@@ -51,9 +51,10 @@ struct ChangeHistory: Sendable {
         let afterEntry = WatchCursor(index: entry.index + 1, offset: 0)
         var gap = false
         if entry.gap || self.start == nil {
-            // Changes before `entry` may be missing, so the history may have to begin again at the position `known`. If
-            // `entry` contains events, these are all events of its log entry, so the history can begin before the log
-            // entry. Otherwise, events of this log entry may be missing too, so the history must begin after it.
+            // Changes before `entry` may be missing, so the history may have to start over. `known` is the position
+            // from which no change is missing. If `entry` contains events, it contains all events of its log entry, so
+            // `known` is just before that log entry. If `entry` is empty, that log entry's events may be missing too,
+            // so `known` is just after it.
             let known = entry.events.isEmpty ? afterEntry : WatchCursor(index: entry.index, offset: 0)
             if self.start == nil || known > self.end {
                 gap = self.start != nil

@@ -51,8 +51,9 @@ final class LeaseManagerWorker: Worker, LeaseService {
     let reads = ReadIndexQueue()
     /// How many waits and watches clients have started so far.
     let eventRequests = Atomic<UInt64>(0)
-    /// The value of `eventRequests` when `check` last found that no client waits or watches, or `.max` if some client
-    /// did. While the two values are equal, there is no client to notify about lease events.
+    /// Shows without a lock that no client waits or watches. When `check` finds no such client, it copies
+    /// `eventRequests` to this counter. When it finds one, it stores `.max`. So while the two counters are equal, there
+    /// is no client to notify about lease events.
     let quietRequests = Atomic<UInt64>(0)
     private let isStopped = Atomic(false)
 

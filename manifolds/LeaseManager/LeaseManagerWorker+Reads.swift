@@ -114,9 +114,9 @@ extension LeaseManagerWorker {
         guard let deadline = remaining.reads.map(\.deadline).min() else { return }
         guard let raft = self.raft.current else { return self.reads.keep(remaining) }
         raft.whenApplied(indexed.index, deadline: deadline) { [remaining] isApplied in
-            // `isApplied` is false if the earliest deadline of these reads has passed, or Raft has stopped. Some reads
-            // may have time left, so put all of them back. `retryIndexedReads` later fails the expired reads, and
-            // retries the others.
+            // `isApplied` is false if Raft has stopped, or if the earliest deadline of these reads has passed. The
+            // other reads may still have time, so put all reads back into the queue. `retryIndexedReads` later fails
+            // the expired reads, and retries the others.
             guard isApplied else { return self.reads.keep(remaining) }
             let complete = { @Sendable in for read in remaining.reads { read.completion(.success(raft)) } }
             // This closure can run on Raft's event loop. Complete a large number of reads in a separate task, so that

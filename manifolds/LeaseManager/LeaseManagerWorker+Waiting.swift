@@ -31,14 +31,15 @@ extension LeaseManagerWorker {
             )
         else { return }
         self.eventRequests.add(1, ordering: .sequentiallyConsistent)
-        // If the local replica shows the lease as free, or the condition as met, confirm that with the leader, because
-        // the replica may be out of date. Otherwise, a later lease event wakes the client.
+        // If the local replica shows that the wait is over (the lease is free, or the condition is met), ask the leader
+        // to confirm that, because the replica may be out of date. If the wait is not over, do nothing: a later lease
+        // event wakes the client.
         let current = self.raft.current?.read { $0.lease(key) }
         if current.map({ condition.isMet(by: $0, of: key) }) ?? true { self.askLeaderWhetherFree(key, for: number) }
     }
 
-    /// Asks the leader who holds a lease, and wakes the clients whose wait is over according to the answer; see
-    /// `WaitQueue`.
+    /// Asks the leader who holds a lease. Then wakes the waiting clients if the lease is free or meets their condition;
+    /// see `WaitQueue`.
     ///
     /// - Parameter number: the only client to wake. `nil` means all clients that wait at the time of this call. For
     ///   clients that begin to wait later, the answer may be too old.
@@ -55,9 +56,9 @@ extension LeaseManagerWorker {
     func followEvents(of raft: any RaftService) async {
         // Subscribe before the first lookup, so that no event is missed.
         let events = raft.events { entry in
-            // If no client waits or watches, store a small number of changes right here, which is cheaper than waking
-            // the loop below. Compare the atomic counters instead of asking `waiters` and `watchers`, because their
-            // locks can be held for a long time.
+            // This is a fast path for the case that no client waits or watches. It stores a small number of changes
+            // directly, which is cheaper than waking the loop below. To detect that case, it compares two atomic
+            // counters. Asking `waiters` and `watchers` could block, because their locks can be held for a long time.
             let isQuiet =
                 self.eventRequests.load(ordering: .sequentiallyConsistent)
                 == self.quietRequests.load(ordering: .sequentiallyConsistent)
@@ -111,7 +112,8 @@ extension LeaseManagerWorker {
             try Task.checkCancellation()
             if answer.gap || !answer.changes.isEmpty { return answer }
             guard self.now < deadline else {
-                // A controller without a leader receives no changes. The error makes the client use another controller.
+                // The watch has timed out without changes. If this controller cannot reach a leader, it receives no
+                // changes at all. Throw in that case, so that the client switches to another controller.
                 if self.outbox.route == nil { throw LeaseServiceError(Rejection(.tryAgain)) }
                 return answer
             }
@@ -126,9 +128,9 @@ extension LeaseManagerWorker {
         let raft = try await self.currentReplica(timeout: timeout)
         let base = raft.read { $0.cursorBase }
         guard cursor.index > base else { return false }
-        // Use `whenApplied`, because `raft.status` can still be older than the read that has just completed. The
-        // comparison with `raft.status` covers a stopped Raft worker, which always answers false, but whose status is
-        // final.
+        // Test whether the log entry at the cursor has been applied. Use `whenApplied` for this, because `raft.status`
+        // can lag behind the read that has just completed. But a stopped Raft worker always answers false. So after
+        // false, also compare the cursor with `raft.status`, which is exact once the worker has stopped.
         return await withCheckedContinuation { continuation in
             raft.whenApplied(cursor.index - base - 1, deadline: self.now) {
                 continuation.resume(returning: !$0 && cursor > raft.status.cursor)

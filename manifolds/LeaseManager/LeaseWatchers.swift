@@ -13,7 +13,8 @@ final class LeaseWatchers: Sendable {
         var query: WatchQuery
         var completion: Completion
 
-        /// Selects the prefix tree that stores this watch. A watch of all namespaces has an empty namespace here.
+        /// The key of the `PrefixTree` that stores this watch. There is one tree for each model and namespace. A watch
+        /// of all namespaces uses the empty namespace.
         var group: LeaseKey { LeaseKey(namespace: self.query.namespace ?? "", model: self.query.model, name: "") }
 
         func wake(at cursor: WatchCursor?) {

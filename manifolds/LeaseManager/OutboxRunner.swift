@@ -138,8 +138,8 @@ final class OutboxRunner: Sendable {
         if deadline > now {
             self.timer.arm(deadline) { self.send() }
         } else if let eventLoop = MultiThreadedEventLoopGroup.currentEventLoop {
-            // The event loop first handles the other requests that have arrived, so that their operations are sent
-            // together.
+            // Send later, after the event loop has handled the other requests that have arrived. The operations of all
+            // these requests are then sent together.
             eventLoop.execute { self.send() }
         } else {
             self.send()

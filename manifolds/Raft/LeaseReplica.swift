@@ -83,8 +83,8 @@ struct LeaseMachine: ReplicatedStateMachine {
         var timeBefore: GlobalTime
         /// The global time after the log entry was applied.
         var timeAfter: GlobalTime
-        /// A copy of the state if its digest (a hash for comparing replicas) is due, otherwise `nil`. Every replica
-        /// takes this copy at the same log entry: the first entry of each `digestInterval`.
+        /// A copy of the state, from which a digest (a hash for comparing replicas) is computed. It is set only for the
+        /// first log entry in each `digestInterval`, so that all replicas hash the state at the same entry.
         var stateToCompare: FrozenState?
     }
 

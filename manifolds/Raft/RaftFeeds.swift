@@ -103,8 +103,8 @@ final class EventBroadcaster: Sendable {
             guard state.readers != nil else { return false }
             state.readers?.removeAll { $0.buffer == nil }
             state.readers?.append(Reader(buffer: buffer))
-            // `append` can resume a task that waits for events, which must not happen while the lock is held. Here it
-            // is safe, because no task uses the new buffer yet.
+            // Calling `append` under the lock is usually not allowed, because it can resume a task that waits for
+            // events. It is safe here, because the buffer is new and no task waits for it yet.
             buffer.append(LeaseEvents(index: state.lastIndex, events: [], gap: true))
             return true
         }

@@ -36,7 +36,7 @@ package struct RaftOptions: Sendable, Hashable {
     /// The maximum size of the lease state, in bytes. The Raft worker only shows this value in its statistics, and does
     /// not enforce it.
     package var stateLimitBytes = LeaseLimits.defaultStateBytes
-    /// See `NodeOptions.servesAlone`.
+    /// Whether this controller serves clients while it is the only voter of its cluster; see `NodeOptions.servesAlone`.
     package var servesAlone = true
     /// The global time at which a new cluster begins.
     package var firstTime = GlobalTime.zero

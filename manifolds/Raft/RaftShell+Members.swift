@@ -120,7 +120,8 @@ struct RaftAdministrator: RaftAdministration {
         let refusal: TransferRefusal? = await self.ask(otherwise: nil) { shell, done in
             if let refusal = shell.node.transferRefusal(to: target, now: shell.now) { return done(refusal) }
             shell.handOver(.transferLeadership(to: target)).assumeIsolated().whenComplete { _ in
-                // Return after the new status is published, which happens at the end of the current event.
+                // Call `done` in a later task of the event loop, so that the caller sees the new Raft status. That
+                // status is published only at the end of the current event.
                 shell.parts.eventLoop.assumeIsolated().execute { done(nil) }
             }
         }
@@ -145,7 +146,8 @@ struct RaftAdministrator: RaftAdministration {
         let copy = await self.ask(otherwise: nil as (FrozenState, [Entry], LogIndex, Term)?) { shell, done in
             let applied = shell.node.status.appliedIndex
             let last = includingUncommitted ? shell.node.log.lastIndex : applied
-            // While a snapshot is being installed, the entries after the applied ones are not in the log.
+            // Return nil if the log lacks the entries that follow the last applied one. That is the case while a
+            // snapshot from the leader is being installed.
             guard let term = shell.node.log.term(at: last), shell.node.log.firstIndex <= applied + 1 else {
                 return done(nil)
             }

@@ -12,7 +12,7 @@ import Synchronization
 // Proposes operations as log entries, and returns their outcomes.
 
 extension RaftShell {
-    /// The operation hub calls this when its queue is no longer empty.
+    /// The queue of operations (`OperationHub`) calls this when it is no longer empty.
     func operationsAvailable() {
         guard !self.isClosed else { return }
         if let rejection = self.proposer.rejection { self.parts.operations.rejectAll(rejection) }
@@ -28,7 +28,8 @@ extension RaftShell {
         }
     }
 
-    /// Proposes the queued operations as one log entry, or sets a timer if `Proposer` allows that only later.
+    /// Proposes the queued operations as one log entry. If `Proposer` does not allow another entry yet, sets a timer to
+    /// propose them later.
     func proposeNextBatch() {
         let (queue, limits) = (self.parts.operations, self.parts.limits)
         let queued = queue.count

@@ -31,7 +31,7 @@ final class RaftShell {
         var snapshots: NIOThreadPool
         var operations: any OperationHub
         var limits: Limits
-        /// See `RaftOptions.firstTime`.
+        /// The global time at which a new cluster begins; see `RaftOptions.firstTime`.
         var firstTime = GlobalTime.zero
         var meter: RaftMeter
         var consumer: any OperationConsumer
@@ -40,7 +40,7 @@ final class RaftShell {
         var logger: Logger
         /// Called when the node has stopped because of an error. Only the first call has an effect.
         var halted: (NodeHalt) -> Void
-        /// Called with the committed configuration when it has changed.
+        /// Called with the list of the cluster's members whenever a change of that list has been committed.
         var membersChanged: (ClusterConfiguration) -> Void = { _ in }
         /// Records which log entries each controller has stored, to detect a disk that was replaced by an old copy.
         /// Also contains the last entry that the other controllers expect this controller to have.
@@ -84,7 +84,8 @@ final class RaftShell {
     /// The actions that are not performed yet. While a term and vote are being written to the disk, all later actions
     /// wait here.
     private var actions: CircularBuffer<NodeAction<LeaseMachine.Output>> = []
-    /// While the disk reads entries for a peer, this holds the later messages with entries for that peer.
+    /// The outgoing messages with log entries that must wait, for each peer. They wait while earlier entries for the
+    /// same peer are being read from the disk, so that the peer receives the entries in order.
     private var waitingForDisk: [ServerID: [Message]] = [:]
     private var isSaving = false
     private var isPerforming = false
@@ -93,8 +94,9 @@ final class RaftShell {
 
     init(node: consuming Node<LeaseMachine>, parts: Parts) {
         self.visibleStatus = node.status
-        // Store the index of the last log entry in the loaded snapshot. Streams of events begin after this entry,
-        // because the events of the entries in the snapshot are not available.
+        // Publish an element without events, to tell `events` the index of the last log entry in the loaded snapshot.
+        // Streams of lease events begin after this entry, because a snapshot does not contain the events of earlier
+        // entries.
         parts.events.publish(
             LeaseEvents(index: node.machine.replica.cursorBase + node.status.appliedIndex, events: [], gap: false)
         )
@@ -198,14 +200,14 @@ final class RaftShell {
             guard case .appendEntries = message else { return }
             for next in self.waitingForDisk.removeValue(forKey: peer) ?? [] { self.send(next, to: peer) }
         case .failed(let reason):
-            // If this was a write of the term and vote, later actions have waited for it. Those actions must not be
-            // performed after the write has failed, so remove them.
+            // Remove all queued actions. If the failed write contained the term and vote, the actions were waiting for
+            // that write, and must not be performed without it.
             self.isSaving = false
             let halts = self.actions.compactMap { if case .halt(let halt) = $0 { halt } else { nil } }
             self.actions.removeAll()
             self.handle(.writeFailed(reason))
-            // The removed actions can contain a `halt` action, if the node had already stopped for another reason.
-            // Report that reason, because the node reports it only once.
+            // Report why the node has stopped. If it had already stopped for another reason, that reason is in a `halt`
+            // action that was removed from the queue above. Prefer that reason, because the node reports it only once.
             self.halted(halts.first ?? NodeHalt("Writing the Raft log failed: \(reason)"))
         }
     }
@@ -220,7 +222,8 @@ final class RaftShell {
     private func queue(_ actions: [NodeAction<LeaseMachine.Output>]) {
         for action in actions {
             if case .takeSnapshot(let index) = action {
-                // This action copies the state. Perform it immediately, because the next event can change the state.
+                // Take a snapshot immediately instead of queueing the action. It must copy the state as it is now, and
+                // the next event can change the state.
                 self.encodeSnapshot(at: index)
             } else {
                 self.actions.append(action)
@@ -294,8 +297,8 @@ final class RaftShell {
             // Do not read entries for a peer that cannot receive them. The node sends the entries again with a later
             // heartbeat.
             if message.lacksData, !self.parts.isConnected(peer) { return }
-            // The peer would reject entries that arrive before earlier entries, so later messages wait here. If too
-            // many are waiting, further messages are dropped.
+            // If earlier entries for this peer are still being read from the disk, queue this message, because the peer
+            // would reject entries that arrive out of order. Drop the message if too many are queued.
             if let count = self.waitingForDisk[peer]?.count {
                 if count < 1_024 { self.waitingForDisk[peer]?.append(message) }
                 return
@@ -314,8 +317,9 @@ final class RaftShell {
         let begun = Uptime.sinceBoot()
         let state = self.node.machine.frozen
         let copied = Uptime.sinceBoot() - begun
-        // The copy shares its memory with the original state. When a log entry changes a part of the state for the
-        // first time, this part is copied, which takes additional time. Measure how long the next entries take.
+        // Measure how long it takes to apply log entries while the snapshot is being encoded. That can be slower than
+        // usual, because `state` is a copy-on-write copy: the first change to each part of the live state must copy
+        // that part.
         replica.beginMeasuring()
         self.parts.snapshots.runIfActive(eventLoop: self.parts.eventLoop) { state.encodedSnapshot() }
             .assumeIsolated().whenSuccess { data in
@@ -328,7 +332,8 @@ final class RaftShell {
                 let freesMemory = self.node.freesMemory
                 self.handle(.snapshotEncoded(index: index, data: data))
                 guard freesMemory else { return }
-                // Wait until the snapshot is on the disk, because writing it also uses memory.
+                // Wait two seconds before returning free memory to the kernel. This gives the snapshot time to reach
+                // the disk, and writing it uses memory too.
                 self.parts.eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) {
                     if !self.isClosed { self.parts.snapshots.submit { _ in releaseFreeMemory() } }
                 }

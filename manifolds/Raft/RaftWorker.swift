@@ -242,7 +242,8 @@ package struct RaftWorker: ReportingWorker {
             shell.start()
         }.get()
         // Ignore requests for votes until all other controllers have connected, because one of them may report that
-        // this controller's disk is an old copy. Wait for them for at most one election time-out.
+        // this controller's disk is an old copy. After one election time-out, accept the requests even if some
+        // controllers have not connected.
         let latest = Uptime.sinceBoot() + self.options.electionTimeout
         self.links.onStoppedPeer { [mailbox] peer in mailbox.post { $0.handle(.peerStopped(ServerID(peer))) } }
         network.receive { [mailbox, links] messages, peer in

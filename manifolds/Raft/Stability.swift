@@ -11,8 +11,8 @@ struct Stability {
     private static let shortestStall = Duration.seconds(1)
     /// How long a controller must work after a crash or stall before it counts as stable.
     private static let recovery = Duration.seconds(6)
-    /// Two interruptions within this time count as a loop of crashes or stalls. To become stable, the controller must
-    /// then work for longer than it did between the two interruptions.
+    /// If two crashes or stalls happen within this time, they count as a loop. To count as stable again, the controller
+    /// must then run without interruption for longer than the time between the two.
     private static let longestLoop = Duration.seconds(60)
 
     private var lastObservation: Uptime
@@ -43,7 +43,9 @@ struct Stability {
 
     private mutating func interrupted(now: Uptime) {
         let distance = self.interruption.map { max(now - $0.end, .zero) } ?? .zero
-        // An interruption soon after another one must not shorten the time that the controller still has to work.
+        // If the controller has not become stable since an earlier loop of interruptions, keep the length of that loop
+        // as a minimum. A new interruption must not shorten the time for which the controller has to run before it
+        // counts as stable.
         let earlierLoop = self.isStable ? .zero : self.interruption?.loop ?? .zero
         self.interruption = (now, max(distance <= Self.longestLoop ? distance : .zero, earlierLoop))
     }

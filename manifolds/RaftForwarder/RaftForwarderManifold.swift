@@ -64,9 +64,9 @@ final class RaftForwarder: Worker {
     private func receive(_ request: LeaseRequest, from peer: UInt64, _ route: LeaseRoute) {
         let id = RequestID(peer: peer, request: request.id)
         guard !request.items.isEmpty else {
-            // With a request that has no operations, the sender asks whether this controller is still working on its
-            // earlier request with the same id. If so, do not respond now, because the outcomes are sent later.
-            // Otherwise, send a response without outcomes.
+            // A request without operations is a query: the sender asks whether this controller is still working on the
+            // earlier request with the same id. If that request is still pending, send nothing now, because its
+            // outcomes follow later. If it is not pending, send an empty response.
             if self.pending.withLock({ $0[id] == nil }) { self.respond([], to: id, route) }
             return
         }

@@ -17,8 +17,9 @@ package struct HostCheck: Sendable {
 /// Competes for the leases of a service, so that the healthy hosts get them. `lease run`, elections and agents all use
 /// this type to wait for their leases.
 ///
-/// A host does not compete while it fails its `HostCheck`. After its service has failed, the host competes without its
-/// priority until its `FailurePenalty` has ended.
+/// The service is the program or task that runs under the leases. A host does not compete while it fails its
+/// `HostCheck`. After its service has failed, the host competes without its priority until its `FailurePenalty` has
+/// ended.
 package struct Candidacy: Sendable {
     /// A function that waits until this process holds all leases of the service, but not beyond `deadline`. If the
     /// function throws, the process holds none of the leases.
@@ -70,8 +71,9 @@ package struct Candidacy: Sendable {
         }
     }
 
-    /// Calls `claim` if the host passes its check. Otherwise, waits until the check passes again, and returns nil. If
-    /// the check fails while `claim` waits, cancels the claim and returns nil.
+    /// Makes one attempt to get the leases. If the host fails its health check (`HostCheck`), this method does not
+    /// claim. It waits until the check passes again, and returns nil. If the host passes the check, this method calls
+    /// `claim`. If the check begins to fail while `claim` waits, it cancels the claim and returns nil.
     private func attempt(_ claim: @escaping Claim, as contender: Contender, until limit: ContinuousClock.Instant?)
         async throws -> [HeldLease]?
     {

@@ -122,7 +122,8 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
         guard status.st_mode & S_IFMT == S_IFREG, status.st_size <= 1 << 20 else {
             throw failure("is not a file of at most 1 MiB")
         }
-        // Containers get their secrets as read-only mounts, often with permissions that the user cannot change.
+        // Reject a file that other users can access, unless it is on a read-only mount. Containers get their secrets as
+        // read-only mounts, often with permissions that the user cannot change.
         var mount = statvfs()
         guard status.st_mode & 0o037 == 0 || statvfs(path, &mount) == 0 && UInt(mount.f_flag) & UInt(ST_RDONLY) != 0
         else {
@@ -167,8 +168,8 @@ extension ClientConfiguration {
         try NIOSSLCertificate.fromPEMBytes(Array(self.caCertificate.utf8))
     }
 
-    /// Whether all trusted certificate authorities were created by a Holdfast cluster. If so, the client accepts a
-    /// controller's certificate whichever address it has connected to.
+    /// Whether every trusted certificate authority was created by a Holdfast cluster. If so, the client does not
+    /// require a controller's certificate to match the address to which the client has connected.
     package var trustsOnlyCluster: Bool {
         (try? self.authorities().allSatisfy { try $0.toDERBytes().contains("Holdfast cluster ".utf8) }) ?? false
     }
@@ -178,7 +179,7 @@ extension ClientConfiguration {
         do {
             var tls = TLSConfiguration.makeClientConfiguration()
             tls.minimumTLSVersion = .tlsv12
-            // BoringSSL's default list lacks P-521 and Ed25519.
+            // List the signature algorithms explicitly, because BoringSSL's default list lacks P-521 and Ed25519.
             tls.verifySignatureAlgorithms = [
                 .ecdsaSecp256R1Sha256, .ecdsaSecp384R1Sha384, .ecdsaSecp521R1Sha512, .ed25519, .rsaPssRsaeSha256,
                 .rsaPssRsaeSha384, .rsaPssRsaeSha512, .rsaPkcs1Sha256, .rsaPkcs1Sha384, .rsaPkcs1Sha512,

@@ -61,14 +61,15 @@ final class ClientLoop: TaskExecutor {
         self.timers.schedule(at: .sinceBoot() + delay, action)
     }
 
-    /// Queues work for one lease that may send a request, such as handling its timer. `StepQueue` limits how much of
-    /// this work runs at once, and prefers holders.
+    /// Queues a piece of work (a step) for one lease, such as handling its timer. The step may send a request.
+    /// `StepQueue` limits how many steps run at once, and runs the steps for held leases (`isHolder`) first.
     func run(isHolder: Bool, _ step: @escaping @Sendable () -> Void) {
         self.steps.add(step, isHolder: isHolder, on: self.eventLoop)
     }
 
     /// Calls `connect` as soon as `HandshakeQueue` allows another handshake with `address`. If the connection is no
-    /// longer needed by then, `connect` can throw `CancellationError`, and the next caller proceeds.
+    /// longer needed by then, `connect` can throw `CancellationError`, and the next caller in the queue can begin its
+    /// handshake.
     func handshake(with address: String, _ connect: @Sendable () async throws -> ControllerConnection) async throws
         -> ControllerConnection
     {

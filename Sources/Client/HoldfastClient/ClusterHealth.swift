@@ -12,8 +12,9 @@ extension [ControllerStatus] {
         guard let leader = self.leader else {
             return "no leader answers: start a majority of the controllers, and check the network"
         }
-        // Followers detect a broken leader from its health reports. If the leader sends no such reports, the followers'
-        // statuses are unreliable, so use only the leader's own status.
+        // Choose the statuses that show whether the cluster can serve. A follower's status shows a broken leader only
+        // if the leader sends health reports. If the leader sends none (`missingLinks` is nil), use only the leader's
+        // own status.
         let informed = leader.missingLinks == nil ? [leader] : self
         guard !informed.contains(where: { $0.canServe && $0.role != "standby" }) else { return nil }
         let cause = leader.problem ?? "it is not ready"
@@ -33,8 +34,8 @@ extension [ControllerStatus] {
 
     /// The alarms of the cluster, or nil if no controller has reported them.
     ///
-    /// Alarms are computed from health reports that can be seconds old. The controllers' statuses are newer, so an
-    /// alarm is omitted if they contradict it.
+    /// Alarms are computed from health reports that can be seconds old. The statuses in this array are newer. So the
+    /// result omits each alarm that these statuses contradict.
     package var alarms: [AlarmSummary]? {
         (self.leader?.alarms ?? self.compactMap(\.alarms).first)?.filter { !self.contradict($0) }
     }

@@ -4,10 +4,10 @@ import NIOCore
 
 /// Operations of different leases that a client sends as one call.
 ///
-/// The operations have the same method and time limit, because the controller responds only when the slowest operation
-/// has finished. Extensions are never combined: an overloaded leader delays extensions that are early or cannot
-/// succeed, and these would hold up the urgent ones. So each extension gets its own call, and only the write to the
-/// socket is shared.
+/// Only operations with the same method and time limit are combined, because the controller responds only when the
+/// slowest operation has finished. Lease extensions are never combined. An overloaded leader delays an extension that
+/// is early or cannot succeed, and that would also delay the urgent extensions in the same call. So each extension gets
+/// its own call, and only the write to the socket is shared.
 struct CombinedCall: Sendable {
     struct Kind: Equatable {
         let method: String
@@ -31,8 +31,8 @@ struct CombinedCall: Sendable {
         }
     }
 
-    /// The size limit of a combined call, in bytes. Every controller accepts a message of this size, even one of
-    /// release 0.8 that is configured with the smallest possible size limit.
+    /// The size limit of a combined call, in bytes. Every controller accepts a message of this size. That includes a
+    /// controller of release 0.8 whose message size limit is set to the lowest possible value.
     static let mostBytes = 8_000
 
     let kind: Kind

@@ -10,7 +10,8 @@ public final class ControllerConnection: Sendable {
     public let address: String
     /// The controller's version, if it sent one.
     public let serverVersion: String?
-    /// Whether `address` can lead to several controllers, as that of a load balancer does.
+    /// Whether `address` can lead to more than one controller, for example because it is the address of a load
+    /// balancer.
     let isShared: Bool
     private let rpc: RPCClient
     let globalTime: GlobalTimeEstimate
@@ -237,9 +238,10 @@ public final class ControllerConnection: Sendable {
         }
     }
 
-    /// Cancels the `Wait` and `Watch` calls in progress, but at most once a minute. The controller stores a cancelled
-    /// call until the call times out, and allows only a limited number of such calls per connection. A client that
-    /// often changes its controller could otherwise reach this number.
+    /// Cancels the `Wait` and `Watch` calls in progress. Does nothing if it has already done so within the last minute.
+    ///
+    /// The controller stores a cancelled call until the call times out, and limits the number of stored calls per
+    /// connection. If a client cancelled its calls at every switch to another controller, it could reach that limit.
     func cancelPolls() {
         let isAllowed = self.nextCancellation.withLock { $0 <= .now }
         guard isAllowed else { return }
@@ -247,8 +249,9 @@ public final class ControllerConnection: Sendable {
         for poll in self.polls.withLock({ $0 }) { poll.cancel() }
     }
 
-    /// Whether the connection is open, and no call has timed out while the controller was silent. `isOpen` is not
-    /// enough, because a broken connection can stay open for minutes.
+    /// Whether the client should keep using this connection. False if the connection is closed, or if a call has timed
+    /// out while the controller sent nothing at all. Checking `isOpen` is not enough, because a broken connection can
+    /// stay open for minutes.
     var isUsable: Bool { self.isOpen && !self.hasTimedOut.withLock { $0 } }
 
     private static func clientError(_ error: any Error, at address: String = "") -> any Error {

@@ -20,8 +20,8 @@ struct ConnectionSettings: Sendable {
     }
 }
 
-/// Decides when a client moves from a follower to the leader. Clients that make few calls stay, so that
-/// connections remain spread over the controllers.
+/// Decides when a client that is connected to a follower should connect to the leader instead. A client that makes few
+/// calls stays with its follower, so that the connections remain spread over all controllers.
 struct LeaderPreference {
     private var quietRate = TokenBucket(capacity: 10, interval: .milliseconds(100))
     private var nextMove = Uptime.zero
@@ -38,8 +38,8 @@ struct LeaderPreference {
     mutating func pause(now: Uptime) { self.nextMove = now + .seconds(10) }
 }
 
-/// Provides a connection to one of the controllers. From their responses, it learns the addresses of the leader and of
-/// new members. Thread-safe.
+/// Provides a connection to one of the controllers. From the controllers' responses, the connector learns the addresses
+/// of the leader and of new members. Thread-safe.
 final class ControllerConnector: Sendable {
     let settings: Locked<ConnectionSettings>
     /// The estimate of the cluster's global time. It is updated by responses on all connections.
@@ -51,8 +51,8 @@ final class ControllerConnector: Sendable {
     private let monitor: ClientMonitor
     private let search: SearchRunner
     private let leaderPreference = Locked(LeaderPreference())
-    /// The largest controller id that the client has seen in a response. A larger id means that a controller has
-    /// joined, so the client must request the members' addresses again.
+    /// The largest controller id that the client has seen in a response. If a later response contains a larger id, it
+    /// means that a controller has joined, so the client must request the members' addresses again.
     private let lastID = Locked<Int64>(0)
 
     /// A weak reference to the connector, so that the closure of its `SearchRunner` does not form a reference cycle.
@@ -90,8 +90,9 @@ final class ControllerConnector: Sendable {
         do { return try await self.search.connection() } catch var error as LeaseClientError
             where [.unauthorized, .notTrusted].contains(error.code) && self.hasSharedAddress.withLock({ $0 }) != nil
         {
-            // An earlier log-in has worked. So an operator has probably replaced the account's token or the
-            // certificates, and an updated configuration can fix the error.
+            // The controller has rejected the log-in or is not trusted, although an earlier log-in has worked. An
+            // operator has probably replaced the account's token or the certificates, so an updated configuration can
+            // fix the error.
             error.needsNewConfiguration = true
             error.retryAfter = .seconds(1)
             self.monitor.logInFailed(error)
@@ -99,7 +100,8 @@ final class ControllerConnector: Sendable {
         }
     }
 
-    /// Makes new calls use another controller than that of `connection`, if there is one; see `SearchRunner.stopUsing`.
+    /// Stops sending new calls through `connection`, and sends them to another controller if there is one; see
+    /// `SearchRunner.stopUsing`.
     func stopUsing(_ connection: ControllerConnection) async {
         self.leaderPreference.withLock { $0.pause(now: .sinceBoot()) }
         await self.search.stopUsing(connection)
@@ -108,8 +110,8 @@ final class ControllerConnector: Sendable {
     func update(_ settings: ConnectionSettings) async {
         let old = self.settings.withLock { exchange(&$0, with: settings) }.configuration
         let new = settings.configuration
-        // Keep the logged-in connections unless the account has changed, because the controllers may not accept a new
-        // account token yet.
+        // If the account's name is unchanged, keep the connections that are already logged in. A new log-in could fail,
+        // because the controllers may not accept the account's new token yet.
         await self.search.handle(.configured(new.controllers, keepsConnections: new.account == old.account))
     }
 

@@ -47,8 +47,9 @@ public struct Election: Sendable {
         self.session = session
     }
 
-    /// Waits until this program holds the lease, or one of its slots (see `Lease.slots`). If a `FailureRecord` is
-    /// returned, the caller must call its `serviceEnded` after the tenure.
+    /// Waits until this program holds the lease, or one of its slots (see `Lease.slots`). The time for which the
+    /// program then holds the lease is called a tenure. If this method returns a `FailureRecord`, the caller must call
+    /// the record's `serviceEnded` when the tenure has ended.
     ///
     /// - Parameters:
     ///   - timeToFail: the longest time for which the service can keep the lease if it never becomes healthy.
@@ -122,8 +123,8 @@ public struct Election: Sendable {
                 let (held, record) = try await self.beginTenure { _ in }
                 onEvent?(.startedLeading(token: held.token))
                 defer { onEvent?(.stoppedLeading(reason: held.status.endReason ?? "")) }
-                // Return the errors of `lead` as a value, so that `held.run` throws only if the lease of this election
-                // was lost.
+                // Catch an error of `lead` and return it as a `Result`. `held.run` then throws only if the election's
+                // lease was lost, so the two cases can be told apart.
                 let result = try? await held.run(obeysRequests: true) { held -> Result<Void, any Error> in
                     do { return .success(try await lead(held)) } catch { return .failure(error) }
                 }

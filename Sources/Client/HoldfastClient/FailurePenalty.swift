@@ -1,8 +1,8 @@
 import HoldfastUtilities
 
-/// The period in which a host competes for a lease without its priority, because its service has failed. Candidates
-/// with equal priority get the lease in the order of their arrival, so the healthy hosts that already wait get the
-/// lease first.
+/// The period after a failure of a service, in which the service's host competes for the lease without its priority.
+/// Candidates with equal priority get the lease in the order of their arrival. So healthy hosts that are already
+/// waiting get the lease before the host that has failed.
 package struct FailurePenalty: Sendable {
     private static let backoff = ExponentialBackoff(first: .seconds(15), longest: .seconds(3_600))
 

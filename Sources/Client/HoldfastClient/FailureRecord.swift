@@ -1,8 +1,9 @@
 import HoldfastHolding
 import HoldfastUtilities
 
-/// Counts how often in a row the service of a contender with a priority has failed. The count determines the
-/// `FailurePenalty`. Create a new `FailureRecord` for each tenure.
+/// Counts how often in a row a service that runs under a lease has failed. Only contenders with a priority have such a
+/// count. It determines how long the contender must compete without its priority (`FailurePenalty`). Create a new
+/// `FailureRecord` each time the contender gets the lease.
 ///
 /// There is one count for each holder name. Only one process uses `Contender.defaultHolder`, so the client stores the
 /// count for this name in memory.
@@ -25,8 +26,8 @@ package struct FailureRecord: Sendable {
 
     /// Earlier failures no longer count after the service has worked for this long.
     private static let healthyAfter = Duration.seconds(120)
-    /// The lease that stores the failure count lasts at least this much longer than the penalty. So a service with a
-    /// long restart delay still finds the count.
+    /// The failure count is stored in a lease of its own, which lasts at least this much longer than the
+    /// `FailurePenalty`. So the count still exists when a service restarts after a long delay.
     private static let margin = Duration.seconds(300)
 
     package let penalty: FailurePenalty
@@ -35,15 +36,15 @@ package struct FailureRecord: Sendable {
     private let holder: String
     private let isInCluster: Bool
     private let previous: (failures: Int, token: UInt64?)
-    /// The time at which the service will have run for long enough that its earlier failures no longer count.
+    /// If the service keeps running until this time, its earlier failures no longer count.
     private let healthyAt = Locked<ContinuousClock.Instant?>(nil)
     private let events = AsyncStream.makeStream(of: Event.self)
     private let isWritten = FirstResult<Void>()
 
     /// Reads the failure count that an earlier holder of the lease `service` has left under the same holder name.
     ///
-    /// Returns nil for a contender without a priority. Such a contender needs no penalty, because it queues behind the
-    /// other candidates anyway.
+    /// Returns nil for a contender without a priority. The count only serves to suspend the priority after a failure,
+    /// and a contender without a priority queues behind the other candidates anyway.
     package init?(
         of service: Lease,
         for contender: Contender,
@@ -80,8 +81,9 @@ package struct FailureRecord: Sendable {
         FailurePenalty.time(afterFailures: failures) * 1.5 + Self.margin
     }
 
-    /// Stores an increased failure count in the background, so that a killed process counts as failed. Keeps extending
-    /// the lease that stores the count until `serviceEnded` is called.
+    /// Increases the stored failure count in advance, so that the run counts as a failure if the process is killed. The
+    /// count is written in the background. Keeps extending the lease that stores the count until `serviceEnded` is
+    /// called.
     ///
     /// - Parameter timeToFail: the longest time for which the service can keep its lease if it never becomes healthy.
     package func serviceStarted(timeToFail: Duration = .zero) {
@@ -95,7 +97,8 @@ package struct FailureRecord: Sendable {
             await self.remove(token: self.previous.token)
             var held = await self.write(failures: self.previous.failures + 1)
             for await event in self.events.stream {
-                // This only stops extending the record. It does not revoke the record's lease.
+                // Stop extending the lease that stores the failure count. Here `release` does not revoke the lease,
+                // because `write` has claimed it with `sharesInstance`.
                 await held?.release()
                 if case .ended(hasFailed: true) = event { break }
                 await self.remove(token: held?.token)
@@ -107,8 +110,8 @@ package struct FailureRecord: Sendable {
         }
     }
 
-    /// Keeps the record if the service has failed, and otherwise removes it. Waits up to two seconds for this change.
-    /// Call this after the release of the service's lease.
+    /// Keeps the stored failure count if the service has failed, and otherwise deletes the count. Waits up to two
+    /// seconds for that to finish. Call this after releasing the lease under which the service ran.
     package func serviceEnded(hasFailed: Bool) async {
         guard self.isInCluster else { return self.countInMemory(hasFailed: hasFailed) }
         self.client.outdatedRecords.withLock { records in
@@ -134,7 +137,8 @@ package struct FailureRecord: Sendable {
         (terms.longestClaim, terms.sharesInstance) = (terms.duration, true)
         var claim = ClaimRequest(self.lease, holder: self.holder, for: terms.duration)
         claim.value = "\(failures)"
-        // The client's log and metrics do not count the record as a lease of the program.
+        // Use no monitor, so that this internal lease, which only stores the failure count, does not appear in the
+        // client's log and metrics.
         let context = HoldingContext(monitor: .none, loop: self.client.loop)
         return try? await HoldingRunner(
             claim,

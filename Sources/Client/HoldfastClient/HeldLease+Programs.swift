@@ -13,8 +13,8 @@ extension HeldLease {
     /// - Parameter stopsOnRequest: whether the program must stop at once when an operator or a candidate with a higher
     ///   priority requests the lease.
     package func programDeadlines(stopsOnRequest: Bool) -> ProgramDeadlines {
-        // Read the clocks in this order. If this process is suspended between two readings, the deadlines are then too
-        // early, which is safe.
+        // Read `Uptime` before `ContinuousClock`. If this process is suspended between the two readings, this order
+        // makes the deadlines too early, which is safe. The other order would make them too late.
         let (status, uptime, now) = (self.status, Uptime.sinceBoot(), ContinuousClock.now)
         let safeUntil = uptime + (status.safeUntil - now)
         // Kill a little before the lease can expire, because finding and killing the processes takes some time.
@@ -55,8 +55,8 @@ extension Contender {
 }
 
 extension LeaseClient {
-    /// Throws an error if one of the leases is already held on behalf of this process, by the `lease run` or agent that
-    /// has started it. This process would otherwise wait for that lease forever.
+    /// Throws an error if this process was started by a `lease run` command or an agent that already holds one of the
+    /// leases for it. Without this check, the process would wait for that lease forever.
     package func rejectNesting(_ leases: [Lease]) async throws {
         guard let tokens = ProcessInfo.processInfo.environment[outerTokensVariable],
             let statuses = try? await self.check(leases.map { CheckRequest($0) }),

@@ -6,13 +6,14 @@ public final class HeldLease: Sendable {
     /// The properties of a held lease that can change.
     package struct Status: Sendable, Hashable {
         package var safeUntil: ContinuousClock.Instant
-        /// The version of the lease's session when the cluster last confirmed the lease; see `Grant.sessionVersion`.
+        /// For a lease in a session, the session's version at the time when the cluster last confirmed the lease. The
+        /// version increases whenever the session loses a lease; see `Grant.sessionVersion`.
         var sessionVersion: Int64
         /// Why the process must not use the lease any more. Nil while the process may use it.
         package var endReason: String?
         package var isRevoked = false
-        /// Whether `endReason` is set only because less than `grace` is left until `safeUntil`. If so, the program must
-        /// stop, but no other holder gets the lease before `safeUntil`.
+        /// Whether the lease has ended only because it is about to expire, which means that less than `grace` is left
+        /// until `safeUntil`. The program must then stop, but no other holder can get the lease before `safeUntil`.
         var isInGracePeriod = false
     }
 
@@ -40,7 +41,7 @@ public final class HeldLease: Sendable {
     private let context: HoldingContext
     /// Revokes the lease. The duration is the longest time to wait for the revoke.
     private let revoke: @Sendable (HeldLease, Duration) async -> Bool
-    /// Nil for a lease in a session, which has no extensions of its own.
+    /// Stops the extensions of this lease. Nil for a lease in a session, because the client extends only the session.
     private let stopExtending: (@Sendable () -> Void)?
 
     init(
@@ -118,7 +119,8 @@ public final class HeldLease: Sendable {
     /// - Returns: false if no controller has answered in time. The client then keeps trying in the background.
     @discardableResult
     public func release() async -> Bool {
-        // If the lease is about to expire, use a shorter time limit for the revoke.
+        // Wait for the revoke only as long as the lease would last anyway, but for at least 1 s and at most
+        // `defaultTimeout`.
         await self.release(within: min(max(self.safeUntil - .now, .seconds(1)), LeaseClient.defaultTimeout))
     }
 
@@ -135,7 +137,8 @@ public final class HeldLease: Sendable {
     package func letExpire() {
         self.stopUsing()
         if let stopExtending = self.stopExtending { return stopExtending() }
-        // A lease in a session does not expire while the session lasts. So revoke it when `safeUntil` has passed.
+        // This lease belongs to a session, so it does not expire by itself while the session lasts. Revoke the lease
+        // instead, as soon as `safeUntil` has passed.
         let loop = self.context.loop
         loop.schedule(after: self.safeUntil.timeLeft) { loop.start { await self.release() } }
     }
@@ -223,7 +226,8 @@ public final class HeldLease: Sendable {
 
     func markRevoked() { self.change { $0.isRevoked = true } }
 
-    /// Records that the cluster has confirmed the lease while its session had the version `version`.
+    /// Records that the cluster has confirmed the lease, so that it is safe to use until `safeUntil`. `version` is the
+    /// version that the lease's session had at that moment.
     func extend(until safeUntil: ContinuousClock.Instant, version: Int64) {
         self.change { status in
             status.safeUntil = max(status.safeUntil, safeUntil)

@@ -46,9 +46,9 @@ package protocol HoldingOperations: Sendable {
 }
 
 extension HoldingOperations {
-    /// Claims a lease and extends it until it is released, without log lines and metrics; see `LeaseClient.hold`. All
-    /// claims request only a short duration, so a claim that is applied late does little harm, and `resolve` is never
-    /// called.
+    /// Claims a lease and extends it until it is released, without log lines and metrics; see `LeaseClient.hold`. This
+    /// method never calls `resolve` to withdraw a claim. All its claims request only a short duration, so a claim that
+    /// the cluster applies late blocks the lease only briefly.
     package func hold(
         _ lease: Lease,
         as contender: Contender,
@@ -71,13 +71,14 @@ extension HoldingOperations {
 
 /// The state that all leases of one client share.
 struct HoldingContext: Sendable {
-    /// The context for leases that are held without a `LeaseClient`, as those of a controller's plugins are.
+    /// The context for leases that are held without a `LeaseClient`, for example by the plugins of a controller.
     static let withoutClient = HoldingContext(monitor: .none, loop: ClientLoop())
 
     let monitor: ClientMonitor
     /// The thread that extends the leases and serves the connections.
     let loop: ClientLoop
-    /// The times of `latency` and of each `LeaseHolding` are counted from this instant.
+    /// The zero point of the client's times. `latency` and each `LeaseHolding` store their times as durations since
+    /// this instant.
     let start = ContinuousClock.now
     let latency = Locked(LatencyEstimate())
     let claims = Locked(ClaimQueue<HoldingRunner>())

@@ -4,7 +4,8 @@ import HoldfastTiming
 import HoldfastUtilities
 import NIOCore
 
-/// Carries out the actions of one `LeaseHolding`: sends its requests, sets its timer, and updates the `HeldLease`.
+/// Runs a `LeaseHolding`, the state machine that claims, extends and releases one lease. The runner sends the state
+/// machine's requests, sets its timer, and updates the `HeldLease`.
 ///
 /// The actor runs on the client's event loop. It starts tasks only to connect, to resolve claims and to wait for events
 /// of the lease.
@@ -24,21 +25,21 @@ actor HoldingRunner {
     private var waitReason: WaitReason?
     /// The error of the latest attempt, if only a new configuration can fix it.
     private var logInError: LeaseClientError?
-    /// Whether the latest claim has found that the other holder's time has run out, and only a pin keeps the lease from
-    /// expiring.
+    /// Whether the latest claim failed because the lease is pinned. The other holder's time has run out, but the pin
+    /// keeps the lease from expiring.
     private var isKeptByPin = false
-    /// Receives the lease or an error. Nil as soon as `hold` has its result.
+    /// Delivers the lease or an error to the caller of `hold`. Nil once that result has been delivered.
     private var acquisition: FirstResult<HeldLease>?
     private var timer: (id: TimerID, deadline: Uptime)?
     private var wait: Task<Void, Never>?
     /// The tasks of the attempts that wait for a connection, or that find out the outcome of an earlier claim. The key
     /// is the number of the attempt.
     private var attempts: [Int: Task<Void, Never>] = [:]
-    /// The direct claims (claims that do not join the lease's candidates) whose outcome is unknown. The key is the
-    /// number of the attempt.
+    /// The direct claims whose outcome is unknown, keyed by the number of the attempt. A direct claim does not join the
+    /// queue of candidates if the lease is held.
     private var directClaims: [Int: ClaimRequest] = [:]
-    /// Nil while the runner is active. After `LeaseHolding.Action.end`, whether the cluster has confirmed that this
-    /// client no longer holds the lease.
+    /// Whether the cluster has confirmed that this client no longer holds the lease. Nil until the runner has ended
+    /// (`LeaseHolding.Action.end`).
     private var isFree: Bool?
     /// The calls of `release` that wait for the revoke, each with the time at which it stops waiting.
     private var releases: [(result: FirstResult<Bool>, limit: Uptime)] = []
@@ -54,8 +55,8 @@ actor HoldingRunner {
         onResult: (@Sendable (LeaseResult) -> Void)? = nil
     ) {
         var claim = claim
-        // A client that does not wait for the lease must not request a hand-over, because the holder would lose the
-        // lease for nothing.
+        // A hand-over forces the current holder to give up the lease. Do not request one if this client will not wait
+        // for the lease, because the holder would lose the lease for nothing.
         if waiting == .zero { claim.requestsHandover = false }
         self.claim = claim
         self.terms = terms
@@ -163,8 +164,8 @@ actor HoldingRunner {
         case .send(let attempt): self.send(attempt)
         case .wait(let event):
             var request = WaitRequest(event: event, claim: self.claim, orRevoking: self.held?.isRevoked == false)
-            // Use a short time limit. Most candidates soon replace this wait with another one (see `LeaseHolding`), but
-            // the controller stores a cancelled wait until it times out.
+            // Limit the wait for a grant to 10 s. Most clients soon cancel this wait and begin another kind (see
+            // `LeaseHolding`), and the controller keeps a cancelled wait in memory until it times out.
             if event == .granted { request.timeout = .seconds(10) }
             if event != .granted, self.held == nil { request.longestSilence = self.terms.longestSilence }
             self.wait?.cancel()
@@ -187,8 +188,8 @@ actor HoldingRunner {
         case .reportRevoking:
             guard let held = self.held, !held.isRevoked else { return }
             held.markRevoked()
-            // The operator's or candidate's request for the lease has ended the previous wait. Wait again, because a
-            // forced revoke can still follow.
+            // An operator or a candidate has requested the lease, which has ended the call that waited for changes of
+            // the lease. Start a new call, to notice if the lease is revoked by force later.
             self.perform(.wait(.changed(since: max(held.token, UInt64(held.status.sessionVersion)))))
         case .lose(let reason): self.held?.end(because: reason)
         case .giveUp:
@@ -210,7 +211,8 @@ actor HoldingRunner {
         let hasHappened = try? await self.operations.wait(for: request)
         guard !Task.isCancelled else { return }
         guard hasHappened != true else { return self.handle(.waitEnded(request.event, hasHappened: true)) }
-        // All waits of a connection fail at the same time, so queue this step instead of retrying at once.
+        // The wait has failed or timed out. Queue the next step instead of running it at once. When a connection fails,
+        // the waits of all its leases fail together, and the queue limits how many retries run at a time.
         self.inTurn { [wait = self.wait] runner in
             if runner.wait == wait { runner.handle(.waitEnded(request.event, hasHappened: false)) }
         }
@@ -239,7 +241,8 @@ actor HoldingRunner {
         case .revoke: self.revoke(token: nil, for: attempt)
         case .withdraw(let token): self.revoke(token: token, for: attempt)
         case .resolve(let number):
-            // Cancel the claim if it still waits for a connection, so that it is not sent after it has been resolved.
+            // Cancel the claim if it still waits for a connection. It must not be sent after `resolve` has settled its
+            // outcome.
             self.attempts[number]?.cancel()
             self.startTask(for: attempt) { runner in
                 if let claim = runner.directClaims[number] {
@@ -345,8 +348,9 @@ extension HoldingRunner: Hashable {
 }
 
 extension LeaseResult {
-    /// Whether it is certain that the cluster will not apply the operation in the future. This includes the reason
-    /// `forgotten`, because the cluster deletes a result only after the operation's time limit has passed.
+    /// Whether it is certain that the cluster will not apply the operation in the future. This is true for every known
+    /// outcome. It is also true for an unknown outcome with the reason `forgotten`, which means that the cluster has
+    /// deleted the result. The cluster does that only after the operation's time limit has passed.
     var isFinal: Bool { self.outcome != .unknown || self.reason == "forgotten" }
 
     var answer: LeaseHolding.Answer {

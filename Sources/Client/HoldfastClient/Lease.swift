@@ -73,8 +73,8 @@ public struct LeaseResult: Sendable, Hashable {
     /// How long to wait after the creation of `operation` before extending the lease, as recommended by the cluster.
     /// During an overload, the cluster can grant a lease for longer than requested, and this time is then longer too.
     public var renewAfter: Duration?
-    /// The version of the holder's session, if the lease is a session or belongs to one. It increases whenever the
-    /// session loses a lease that the holder has not revoked. See `LeaseSession`.
+    /// The version of the holder's session, if the lease is a session or belongs to one. The version increases whenever
+    /// the session loses one of its leases, unless the holder itself has revoked that lease. See `LeaseSession`.
     var sessionVersion: Int64 = 0
     /// Whether another holder has the lease and the lease is pinned, so that it does not expire.
     var isPinned = false
@@ -136,7 +136,8 @@ public struct LeaseResult: Sendable, Hashable {
 
     /// Returns this result, or throws an error if the request was not valid.
     package func validated() throws(LeaseClientError) -> LeaseResult {
-        // `error` is also set if the cluster has reached a limit, but the outcome is then `refused`.
+        // Throw only for the outcome `never`, which with an `error` means an invalid request. A valid request also gets
+        // an `error` if the cluster has reached a limit, but its outcome is `refused`.
         if let error = self.error, self.outcome == .never { throw LeaseClientError(.notValid, error) }
         return self
     }
@@ -147,9 +148,9 @@ public struct LeaseResult: Sendable, Hashable {
         guard self.outcome == .applied, self.token != nil, let created = self.operation.created,
             let remaining = self.expiresIn, remaining > .zero
         else { return }
-        // Rely on the lease for at most the requested duration, unless the cluster has deliberately granted more, for
-        // example during an overload. Such a grant is recognized by a `renewAfter` of more than half the requested
-        // duration.
+        // Normally, rely on the lease for at most the requested duration. But the cluster can deliberately grant more
+        // time, for example during an overload. It has done so if `renewAfter` is more than half the requested
+        // duration. In that case, rely on the granted time.
         let isLonger = self.renewAfter.map { $0 > requested / 2 } ?? false
         self.safeUntil = created + safeTime(ofGranted: isLonger ? remaining : min(requested, remaining))
     }
@@ -245,7 +246,8 @@ public struct Tenure: Sendable, Hashable {
     public var end: Date?
     /// Why the tenure ended. `nil` if it has not ended.
     public var reason: End?
-    /// Whether the holder gave the lease up by itself. False after an expiry, a hand-over or the revoke of an operator.
+    /// Whether the holder gave the lease up by itself. False if the lease has expired, if an operator has revoked it,
+    /// or if a candidate with a higher priority has requested it (a hand-over).
     public var isReleased: Bool
 
     init(_ json: JSONValue) throws(LeaseClientError) {

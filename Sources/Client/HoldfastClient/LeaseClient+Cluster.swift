@@ -53,8 +53,8 @@ public struct ControllerStatus: Sendable, Hashable {
     /// Creates the status of a controller that has not answered yet.
     public init(address: String) { self.address = address }
 
-    /// The statuses of all members, built from the reports that this controller has received. Which member is the
-    /// leader is taken from this controller's own status, because that is newer than the reports.
+    /// The statuses of all members, built from the reports that this controller has received. The role `leader` goes to
+    /// the member that this controller's own status names as the leader, because that status is newer than the reports.
     fileprivate var wholeCluster: [ControllerStatus] {
         self.reports.map { report in
             var status = report.id == self.id ? self : report
@@ -234,7 +234,7 @@ extension LeaseClient {
 }
 
 extension [ControllerStatus] {
-    /// Calls `read` until its result shows each running member, but at most six times.
+    /// Reads the statuses again and again until no running member appears to be down, but at most six times.
     ///
     /// Behind a load balancer, all statuses come from the one controller that answers. A running member appears to be
     /// down if that controller has no link to it, or has just started and has no report from it yet. The next call may

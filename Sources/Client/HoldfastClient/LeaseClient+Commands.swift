@@ -184,8 +184,8 @@ extension LeaseClient {
                 throw error
             }
         } catch let error as LeaseClientError {
-            // If an earlier attempt has returned results, return those instead of the error. The operations that it
-            // could not resolve keep an unknown outcome.
+            // Throw the error only if no attempt has returned results. Otherwise return the latest results, in which
+            // the unresolved operations have the outcome `unknown`.
             if results.isEmpty { throw error }
         }
         return results
@@ -210,8 +210,8 @@ private struct PendingOperation {
     private var mayBeApplied = false
     /// Whether the client should repeat the operation, with the same id.
     private(set) var needsAnotherAttempt = true
-    /// Whether no earlier call has sent this operation. Only then may this call replace the operation's time limit,
-    /// because the caller may rely on the limit of an earlier call.
+    /// Whether this call is the first one to send the operation. Only the first call may replace the operation's time
+    /// limit. If an earlier call has sent the operation, the program may rely on the limit that was sent then.
     let isNew: Bool
 
     init(_ request: any LeaseRequest) {
@@ -221,16 +221,18 @@ private struct PendingOperation {
 
     mutating func record(_ result: LeaseResult) {
         var result = result
-        // If this attempt was rejected, an earlier attempt may still be in the Raft log and be applied later. The
-        // outcome is then unknown. Only the rejections listed below are final, because they are results of processing
-        // the operation from the log.
+        // A rejection of this attempt does not always settle the outcome, because an earlier attempt may be in the Raft
+        // log and be applied later. If there may be such an attempt, report `unknown`. The exceptions are the three
+        // reasons below. They are final, because the cluster returns them only when it has processed the operation from
+        // the log.
         let isFromLog = ["not-held", "no-session", "revoking"].contains(result.reason)
         if self.mayBeApplied, result.outcome == .refused || result.outcome == .never && !isFromLog {
             result.outcome = .unknown
         }
         // A controller that is overloaded or has no leader rejects an operation without checking whether an earlier
-        // call with the same id was applied. If there was such a call, report the outcome `unknown`. Report other
-        // rejections unchanged, so that the caller can try again with a new id.
+        // call with the same id was applied. So if an earlier call may have put the operation into the Raft log, turn
+        // such a rejection into the outcome `unknown`. Report other rejections unchanged, so that the caller can try
+        // again with a new id.
         let isOnlyForThisAttempt =
             result.wasRejectedTemporarily || ["deadline-exceeded", "abandoned"].contains(result.reason)
         self.request.operation.mayBeInLog.withLock { mayBeInLog in
@@ -253,9 +255,9 @@ private struct PendingOperation {
     mutating func resolve(_ result: LeaseResult) {
         var result = result
         if let duration = self.request.requestedDuration {
-            // `applied` without a token means that the claim or extension was denied, because an operator had revoked
-            // the lease. The controller reports `applied`, because the cluster stores the same result for a denied
-            // claim as for a successful revocation.
+            // Correct the outcome of a denied claim or extension. If an operator has revoked the lease, the cluster
+            // denies these operations, but stores the same result as for a successful revoke. The controller then
+            // reports `applied` without a fencing token, although nothing was granted.
             if result.outcome == .applied, result.token == nil { result.outcome = .never }
             result.setSafeUntil(requested: duration)
         }
@@ -320,8 +322,8 @@ extension LeaseClient {
             for (index, json) in zip(open, try response.results(count: open.count)) {
                 let request = operations[index].request
                 var result = try LeaseResult(json, of: request.lease, request.operation)
-                // The client asks for brief results at log-in, and these omit the holder of a granted lease. So copy
-                // the holder from the request.
+                // Copy the holder from the request. The controller omits the holder from the result of a granted claim,
+                // because this client has asked for brief results when it logged in.
                 if result.outcome == .applied, result.holder == nil, let claim = request as? ClaimRequest {
                     (result.holder, result.instance) = (claim.holder, claim.instance)
                 }

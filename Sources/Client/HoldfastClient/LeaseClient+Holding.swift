@@ -163,7 +163,7 @@ extension LeaseClient {
         ).hold()
     }
 
-    /// Returns the status of each lease, for a contender that is about to claim. Like `hold`, this method keeps trying
+    /// Returns the status of each lease. Call this before claiming the leases. Like `hold`, this method keeps trying
     /// during an outage, until `deadline`.
     func check(_ leases: [Lease], until deadline: ContinuousClock.Instant?, onWait: (WaitReason) -> Void) async throws
         -> [LeaseStatus]

@@ -163,8 +163,9 @@ extension LeaseClient {
             } catch let error as LeaseClientError where error.mayEndLater {
                 try await self.loop.sleep(for: min(error.retryAfter ?? .milliseconds(250), wait))
             }
-            // A controller without a leader reports no changes, so the wait could continue forever. Send a check after
-            // each full poll: it fails on such a controller, which makes the client use another one.
+            // If a whole polling interval has passed without a change, check that the controller still has a leader. A
+            // controller without a leader reports no changes, so the wait could continue forever. `check` fails on such
+            // a controller, and the client then switches to another one.
             if wait == Self.pollInterval { _ = try? await self.check(lease) }
         }
     }

@@ -29,14 +29,15 @@ extension LeaseClient {
         do {
             let lease = try await self.chooseSlot(for: request, of: count, until: deadline, onWait: onWait, holdShared)
             let held = try await holdShared(lease, request.duration, deadline.timeLeft, onWait)
-            // This only stops extending the lease. It does not revoke the lease.
+            // Stop extending the lease, but leave it held. Here `release` does not revoke the lease, because other
+            // processes may share it.
             await held.release()
             guard var grant = results.withLock({ $0.grants[held.token] }) else {
                 preconditionFailure("a lease is held without a grant")
             }
             (grant.holder, grant.instance) = (held.holder, request.instance)
-            // The granted time counts from when the request was sent, and the caller does not know that time. So report
-            // how long the lease is still safe from now.
+            // Report the time for which the lease is safe from now on. The cluster's value counts from the moment when
+            // the request was sent, and the caller does not know that moment.
             grant.expiresIn = held.safeUntil.timeLeft
             return grant
         } catch let error as LeaseClientError where [.leaseHeld, .timedOut].contains(error.code) {
@@ -87,8 +88,8 @@ private struct ClaimResults {
         self.last = (result, .now)
         guard result.outcome == .applied, let token = result.token else { return }
         var grant = result
-        // Keep the reason of an earlier result. Only the result of a claim can have the reason `value-unchanged`, and a
-        // later extension must not hide it.
+        // If this result has no reason, keep the reason of the earlier result. A claim can return the reason
+        // `value-unchanged`, which the caller must still see after later extensions.
         grant.reason = result.reason ?? self.grants[token]?.reason
         self.grants[token] = grant
     }

@@ -134,11 +134,12 @@ extension LeaseClient {
         self.watchCount.withLock { $0 += 1 }
         defer { self.watchCount.withLock { $0 -= 1 } }
         while true {
-            // The more watches this client has, the longer each call may wait. The waits have random lengths, so one of
-            // the calls still ends soon, and detects it if the controller has failed.
+            // Let each call wait longer if this client has many watches. The client still detects a failed controller
+            // quickly: each wait has a random length, so one of the many calls ends soon.
             let longest = Double(min(1 + self.watchCount.withLock { $0 } / 10, 11))
-            // Without a cursor, wait for changes for only 1 ms. The response contains a cursor, from which the next
-            // call continues. So no changes between two calls are lost.
+            // The first call has no cursor (position in the sequence of changes) yet, so it waits for only 1 ms, just
+            // to get one. Each later call continues from the cursor of the previous response, so no change is lost
+            // between two calls.
             let wait = query.after == nil ? .milliseconds(1) : Self.pollInterval * Double.random(in: 1...longest)
             let answer = try await self.untilAvailable(onContact: onContact) {
                 try await self.changes(query, wait: wait, timeout: Self.pollInterval)
@@ -188,15 +189,15 @@ extension LeaseClient {
             do { return try await call() } catch let error as LeaseClientError
                 where error.mayEndLater && !error.isOverQuota
             {
-                // One failed controller is not an outage. So check an arbitrary lease: this call tries the other
-                // controllers, and succeeds only if there is a leader.
+                // Find out whether the whole cluster is down, or only one controller. To do so, check an arbitrary
+                // lease. `check` tries the other controllers too, and succeeds only if the cluster has a leader.
                 do { _ = try await self.check("any") } catch let failure as LeaseClientError where failure.mayEndLater {
                     try onContact(.lost(failure.message))
                     _ = try await self.untilAvailable { try await self.check("any") }
                     try onContact(.regained)
                 } catch is LeaseClientError {
-                    // The check has failed permanently, so this is not an outage. If the same error affects `call`, its
-                    // next attempt throws the error.
+                    // Ignore a permanent error of `check`, because it does not indicate an outage. If the cause also
+                    // affects `call`, the next attempt of `call` throws that error.
                 }
                 throw error
             }

@@ -30,12 +30,12 @@ public final class LeaseClient: Sendable {
     let retries = RetryBudget()
     /// The number of calls of `watch` in progress.
     let watchCount = Locked(0)
-    /// The leases for which the latest call of `hold` found another holder. The next call then joins the lease's
-    /// candidates at once.
+    /// The leases that had another holder during the latest call of `hold`. For these leases, the next call of `hold`
+    /// expects another holder again, and joins the queue of candidates at once.
     let contended = Locked<Set<Lease>>([])
-    /// The leases that store a failure count (see `FailureRecord`) and should have been revoked, because their service
-    /// stopped without a failure. The revoke can fail, for example during an outage, so the client ignores these
-    /// counts.
+    /// The leases whose stored failure count (see `FailureRecord`) is outdated, because the service has since stopped
+    /// without a failure. The client revokes such a lease, but the revoke can fail, for example during an outage. So
+    /// the client also records the lease here, and ignores its count.
     let outdatedRecords = Locked<Set<Lease>>([])
     /// The failure counts of the contenders that use `Contender.defaultHolder`; see `FailureRecord`.
     let failureCounts = Locked<[Lease: FailureRecord.Count]>([:])
@@ -143,8 +143,8 @@ public final class LeaseClient: Sendable {
             } catch let error as LeaseClientError where error.isTransient {
                 if let used, error.needsAnotherController { await self.connector.stopUsing(used) }
                 let pause = max(backoff.next(), error.retryAfter ?? .zero)
-                // Attempts to connect are repeated without using the `RetryBudget`, because they cost the controllers
-                // little.
+                // Retry only if enough time is left and the `RetryBudget` allows it. A failed attempt to connect
+                // (`used` is nil) does not count against the budget, because connecting costs the controllers little.
                 guard ContinuousClock.now + pause < deadline - reserve, used == nil || self.retries.spend() else {
                     throw error
                 }

@@ -93,9 +93,9 @@ extension LeaseClientError {
         }
     }
 
-    /// Whether the client should try another controller. A controller that sends `retryAfter` is only busy, so the
-    /// client keeps using it. This is also false for a time-out, because the client then switches only if
-    /// `ControllerConnection.isUsable` is false.
+    /// Whether the client should try another controller after this error. False if the error has a `retryAfter`,
+    /// because the controller is then only busy. Also false for a time-out. After a time-out,
+    /// `ControllerConnection.isUsable` decides whether the client switches.
     var needsAnotherController: Bool { self.isTransient && self.retryAfter == nil && self.code != .timedOut }
 
     /// Whether the cause of this error may go away. If so, a call that waits for a lease or for changes keeps trying.

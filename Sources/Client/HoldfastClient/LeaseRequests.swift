@@ -33,8 +33,9 @@ public struct ClaimRequest: Sendable, Hashable {
     public var value: String?
     /// Whether the lease lasts as long as the session of `instance`. `duration` is then the duration of the session.
     var isInSession = false
-    /// The fencing token of the other holder, if this claim is a long candidacy that applies only to that holder's
-    /// tenure; see `LeaseHolding.Request.standby`.
+    /// The fencing token of the current holder, if this is a standby claim. A standby claim keeps the client in the
+    /// queue of candidates for a long time, but only while that holder has the lease; see
+    /// `LeaseHolding.Request.standby`.
     package var standbyToken: UInt64?
     /// Whether the request may be delayed briefly, to be sent together with others; see `LeaseHolding.Attempt.mayWait`.
     var mayWait = false

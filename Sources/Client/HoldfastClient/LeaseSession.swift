@@ -73,9 +73,9 @@ public final class LeaseSession: Sendable {
     ) async throws -> HeldLease {
         var request = self.request(for: lease)
         request.value = value
-        // Sending a priority makes the session a candidate, so omit it if the caller neither waits nor has a priority.
-        // A caller that does not wait must not request a hand-over, because the holder would lose the lease for
-        // nothing.
+        // A claim with a priority joins the lease's queue of candidates. So send a priority only if the caller waits
+        // for the lease or has set a priority. Request a hand-over only if the caller waits, because the current holder
+        // would otherwise lose the lease for nothing.
         if waiting != .zero || priority != 0 {
             (request.priority, request.requestsHandover) = (priority, requestsHandover && waiting != .zero)
         }
@@ -98,8 +98,8 @@ public final class LeaseSession: Sendable {
                 do { granted.append(try await claimant.result.value()) } catch {
                     if let code = (error as? LeaseClientError)?.code, ignored.contains(code) {
                         timeouts += code == .timedOut ? 1 : 0
-                        // Ignore time-outs unless all claims have timed out. In that case, throw, because an empty
-                        // result would look as if other clients held all the leases.
+                        // Ignore a time-out as long as at least one claim has not timed out. If all claims time out,
+                        // throw the error, because an empty result would look as if other clients held all the leases.
                         if timeouts < claimants.count { continue }
                     }
                     guard failure == nil else { continue }
@@ -195,8 +195,9 @@ extension LeaseClient {
         _ body: @escaping @Sendable (LeaseSession) async throws -> Value
     ) async throws -> Value {
         var terms = HoldingTerms(duration: duration)
-        // Claim the session's lease for its full duration at once. Short claims only serve to free a lease soon after a
-        // cancelled claim, and no other client ever wants this lease.
+        // Claim the session's own lease for its full duration at once. Other leases are first claimed for a short time,
+        // so that a cancelled claim does not block other clients for long. That is unnecessary here, because no other
+        // client ever claims this lease.
         (terms.claimDuration, terms.claimsDirectly) = (duration, false)
         let instance = newInstance()
         let claim = ClaimRequest(

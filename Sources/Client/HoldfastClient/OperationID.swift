@@ -76,9 +76,9 @@ public struct OperationID: Sendable, CustomStringConvertible {
     /// limit was sent.
     var sentLimit: Int64? { self.limit.withLock { if case .chosen(let limit) = $0 { limit } else { nil } } }
 
-    /// Lets the next attempt choose a new time limit, if the current limit has passed and no attempt can have been
-    /// applied. A limit can be too early if it was computed from the global time of a controller that lags behind the
-    /// leader.
+    /// Discards the operation's time limit if it has passed, so that the next attempt chooses a new one. Does nothing
+    /// if an earlier attempt may be in the Raft log. A limit can pass too early if it was computed from the global time
+    /// of a controller that lags behind the leader.
     func discardPassedLimit(now: GlobalTimeEstimate) {
         guard let limit = self.sentLimit, limit < now.estimate() ?? 0, !self.mayBeInLog.withLock({ $0 }) else { return }
         self.limit.withLock { $0 = .notChosen }

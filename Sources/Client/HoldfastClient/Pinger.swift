@@ -3,14 +3,15 @@ import HoldfastUtilities
 
 /// Pings a controller, and closes the connection if the controller is silent for too long. Thread-safe.
 ///
-/// The client sends at least one ping a minute, because controllers disconnect clients that send no pings, unless the
-/// account belongs to a user. A client that waits for another holder's lease pings more often. It rarely sends anything
-/// else, and would otherwise not notice a frozen controller.
+/// The client sends at least one ping a minute, because controllers disconnect clients that send no pings. (Only user
+/// accounts are exempt from that rule.) A client that waits for another holder's lease pings more often. It rarely
+/// sends anything else, and would otherwise not notice a frozen controller.
 final class Pinger: Sendable {
     private struct State {
         /// The values that were passed to `addLimit` and not yet removed, each with the number of callers that use it.
         var limits: [Duration: Int] = [:]
-        /// The longest acceptable silence from which the time of the next ping was computed.
+        /// The time for which the controller may stay silent, as it was when the next ping was scheduled. If `addLimit`
+        /// receives a shorter time, the ping must be scheduled again.
         var plannedLimit = Pinger.defaultLimit
         var roundTrip: Duration
         var lastResponse = ContinuousClock.now
@@ -65,8 +66,8 @@ final class Pinger: Sendable {
             guard let isAlive = try? await self.pingWhenDue() else { return }
             guard !isAlive else { continue }
             self.onSilence()
-            // Wait before closing the connection. Holders of leases use it too, and late answers to their extensions
-            // are still useful.
+            // The controller is silent, but wait before closing the connection. The client may have sent lease
+            // extensions on it, and even a late answer to an extension is useful.
             guard (try? await self.loop.sleep(for: Self.closingDelay)) != nil else { return }
             return await self.rpc.close()
         }

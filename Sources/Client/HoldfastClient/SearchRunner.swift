@@ -4,7 +4,8 @@ import HoldfastTiming
 import HoldfastUtilities
 import NIOCore
 
-/// Carries out the actions of a `ControllerSearch`, and passes the chosen connection to the callers.
+/// Runs a `ControllerSearch`, the state machine that chooses the controller to connect to, and passes the chosen
+/// connection to the callers.
 ///
 /// The actor runs on the client's event loop.
 actor SearchRunner {

@@ -2,7 +2,8 @@ import HoldfastHolding
 import HoldfastUtilities
 import NIOCore
 
-/// Carries out the actions of one `SessionHolding`: sends its requests, sets its timer, and updates each `HeldLease`.
+/// Runs a `SessionHolding`, the state machine that claims and releases the leases of one session. The runner sends the
+/// state machine's requests, sets its timer, and updates each `HeldLease`.
 ///
 /// The actor runs on the client's event loop. Requests that become due at the same time are sent together.
 actor SessionRunner {
@@ -56,8 +57,8 @@ actor SessionRunner {
 
     // MARK: Calls of the program
 
-    /// Begins a claim for each claimant. If the session already holds or claims a claimant's lease, that claimant gets
-    /// an error with the code `inUse`.
+    /// Begins a claim for each caller in `claimants`. If the session already holds or is claiming the requested lease,
+    /// that caller gets an error with the code `inUse`.
     func claim(
         _ claimants: some Sequence<Claimant>,
         waiting: Duration?,
@@ -95,8 +96,8 @@ actor SessionRunner {
 
     /// Revokes leases, and returns whether the cluster has confirmed that within `limit`.
     func release(_ leases: [HeldLease], within limit: Duration) async -> Bool {
-        // Compare the objects, because the session may have lost the lease and claimed it again for another part of the
-        // program.
+        // Release a lease only if the session still stores the same `HeldLease` object for it. The session may have
+        // lost the lease and claimed it again for another part of the program, which must keep it.
         for held in leases where self.held.withLock({ $0[held.lease] }) === held {
             self.held.withLock { $0[held.lease] = nil }
             self.releases[held.lease] = []

@@ -51,8 +51,8 @@ package enum StopCheck: Equatable {
 }
 
 extension [ControllerStatus] {
-    /// Describes the problem if the cluster has fewer than three members, although the client has three or more
-    /// addresses.
+    /// Returns a message if the client is configured with three or more controller addresses, but only one or two
+    /// controllers have joined the cluster. Returns nil otherwise.
     package func missingFounders(of addresses: [String]) -> String? {
         let members = self.map(\.memberIDs.count).max() ?? 0
         guard addresses.count >= 3, (1...2).contains(members) else { return nil }
@@ -65,8 +65,8 @@ extension ControllerStatus {
         self.isReachable && ["leader", "follower"].contains(self.role) && self.isCaughtUp
     }
 
-    /// Why this controller may not count towards the majority that must remain when another controller stops. Nil if
-    /// there is no problem.
+    /// Why this controller cannot be relied on to keep the cluster running while another controller is stopped. Nil if
+    /// it can be relied on, and so counts towards the remaining majority.
     fileprivate var obstacle: String? {
         if let problem = self.problem { return problem }
         if !self.isReady {
@@ -89,7 +89,7 @@ extension ControllerStatus {
 package struct SafePeriod {
     /// A controller needs this long to notice that a link drops all packets.
     private static let detectionTime = Duration.seconds(6)
-    /// The maximum age of a status that one controller reports about another.
+    /// Controllers pass on the statuses of other controllers. Such a status can be up to this old.
     private static let reportDelay = Duration.milliseconds(4_500)
 
     /// When the current series of `safe` results began. Nil if the latest result was not `safe`.

@@ -22,7 +22,8 @@ struct LeasePermit: Permit {
 
     func untilLost() async throws -> Duration {
         try await self.held.untilLost()
-        // Workers have the first half of the grace period to stop, and the second half to react to their cancellation.
+        // Return the time until the workers are cancelled. They get the first half of the lease's grace period to stop
+        // by themselves, and the second half to react to the cancellation.
         return min(self.held.grace, self.held.safeUntil - .now) - self.held.grace / 2
     }
 

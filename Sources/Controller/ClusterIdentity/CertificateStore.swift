@@ -44,8 +44,8 @@ package final class CertificateStore: Sendable {
     /// certificate has changed.
     package func apply(_ settings: TLSSettings, now: Date) throws(IdentityError) -> Bool {
         self.names.withLock { $0 = settings.names }
-        // Throw this error only at the end, so that an invalid external certificate does not prevent the update of the
-        // controller's own certificate.
+        // Load the external certificate, but keep any error until the end of this method. An invalid external
+        // certificate must not prevent the update of the controller's own certificate below.
         let isReplaced = Result { () throws(IdentityError) in try self.useExternal(settings.read(), now: now) }
         if !settings.names.isEmpty, let own = try? Certificate(pem: self.current.controller.certificate),
             !settings.names.allSatisfy(own.isValid)
@@ -62,8 +62,9 @@ package final class CertificateStore: Sendable {
         return true
     }
 
-    /// Copies the external certificate, which the operator has configured for clients, from an earlier store. Reading
-    /// it from its files again could fail, because they may have become invalid in the meantime.
+    /// Takes over the external certificate from the store `earlier`. This is the certificate that the operator has
+    /// configured for client connections. It is not read from its files again, because they may have become invalid in
+    /// the meantime.
     package func inherit(from earlier: CertificateStore) {
         let external = earlier.current.external.withLock { $0 }
         self.current.external.withLock { $0 = external }

@@ -5,8 +5,8 @@ package import NIOSSL
 /// secret contains no leases, and stays valid until the cluster's certificate authority is replaced.
 package struct ClusterSecret: Sendable, Codable {
     package static let largestFile = 64 << 10
-    /// The certificate of an empty controller contains this text instead of a cluster's id, so that no member accepts
-    /// the controller as a peer.
+    /// A controller that has no data yet uses a temporary certificate, which contains this text in place of a cluster
+    /// id. So the members of a cluster never mistake that controller for one of their peers.
     private static let noCluster = "none"
 
     private let certificate: String
@@ -37,7 +37,7 @@ package struct ClusterSecret: Sendable, Codable {
     }
 
     /// Builds the secret from the identity files of a controller that is a member of the cluster. The result has no
-    /// `founders`, so it cannot create an empty cluster.
+    /// `founders`, so it can only be used to join a cluster or to restore one from a backup.
     package init(of files: IdentityFiles) throws {
         let cluster = try files.readDescription()
         self.init(authority: try files.signer(of: cluster).pem, accounts: cluster.accounts)

@@ -8,8 +8,8 @@ package struct ControllerIdentity: Sendable {
     /// The description of the cluster at the time when the identity was loaded. `members` has the current controllers.
     package let cluster: ClusterDescription
     package let members: MemberList
-    /// The record of controller starts that is used to detect a disk that was set back to an earlier state. `nil` if
-    /// the controller has no data directory, as in tests.
+    /// The record of when the controllers were started. It is used to detect that a controller's disk was replaced by
+    /// an older copy. `nil` if the controller has no data directory, as in tests.
     package var starts: StartHistory?
     package let certificates: CertificateStore
 

@@ -49,9 +49,9 @@ package enum Enrolment {
     package struct Request: Codable, Sendable, Hashable {
         package let cluster: String
         package let controller: ClusterController
-        /// The id of the former member at the caller's address, which the caller replaces. The leader checks that this
-        /// is still the member at that address. Otherwise a delayed request could remove a member that a later request
-        /// has added.
+        /// If the cluster already has a member at the caller's address, the id of that member, which the caller
+        /// replaces. The leader checks that the member at that address still has this id. Without the check, a delayed
+        /// request could remove a member that a later request has added.
         package let replacedID: UInt64?
         /// The random id of the calling process; see `Answer.process`. The leader queries the caller's address and
         /// expects the same id, to verify that the address really reaches the caller.
@@ -103,9 +103,9 @@ package enum Enrolment {
                     + "If their data is lost, see 'Restore a backup' in containers.md"
             )
         }
-        // A leader of release 0.8, which sends no `protocols`, does not verify that the address reaches this
-        // controller. In that case, verify it here: the query of our own address must have been answered by this
-        // process.
+        // Verify that this controller's configured address really leads to this process: the answer from that address
+        // must contain this process's id. Skip the check if the leader does it. Only leaders of release 0.8 do not, and
+        // they are recognized by the missing `protocols`.
         guard leader.protocols != nil || answers[own.address]?.process == own.process else {
             return .wait(reason: "\(own.address) does not lead to this controller: check \"address\" and DNS")
         }

@@ -22,8 +22,8 @@ package struct Starts: Sendable, Hashable, Codable {
         self.ids = self.ids.suffix(Self.limit - 1) + [id]
     }
 
-    /// Whether this record continues `earlier`, which means that it contains the last start in `earlier`. Also true if
-    /// that start is so old that its id is no longer kept.
+    /// Whether this record is a later version of `earlier`, which means that it contains the last start listed in
+    /// `earlier`. Also true if that start is too old to check, because this record keeps only the latest ids.
     package func follow(_ earlier: Starts) -> Bool {
         guard self.count >= earlier.count else { return false }
         let distance = self.count - earlier.count
@@ -107,14 +107,14 @@ package final class StartHistory: Sendable {
     /// be this controller itself.
     package func acknowledged(by peer: UInt64) -> UInt64 { self.state.withLock { $0.stored.acknowledged[peer] ?? 0 } }
 
-    /// The last committed entry that this controller has acknowledged, according to the other controllers. This
-    /// controller's log must not end before that entry.
+    /// The index of the last committed log entry that this controller has stored, according to the other controllers.
+    /// If this controller's log ends before that index, it has lost data.
     package var requiredIndex: UInt64 { self.state.withLock { $0.requiredIndex } }
 
     package func require(_ index: UInt64) { self.state.withLock { $0.requiredIndex = max($0.requiredIndex, index) } }
 
-    /// Wakes the reader of `changes()`, which then saves the history. Use this to save the indexes passed to `record`,
-    /// which does not wake the reader.
+    /// Asks the task that reads `changes()` to save the history to its file. `record` does not trigger a save, so call
+    /// this to save the indexes that were passed to `record`.
     package func requestSave() { self.change { _ in } }
 
     /// Records that this controller must never run again.

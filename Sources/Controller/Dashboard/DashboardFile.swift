@@ -24,8 +24,8 @@ package struct DashboardFile: Sendable {
         ),
         "/style.css": .init(type: "text/css", text: String(cString: dashboard_style_css)),
         "/icon.svg": .init(type: "image/svg+xml", text: String(cString: dashboard_icon_svg)),
-        // Browsers request this path when they show the guide, because the guide is not HTML and cannot name its own
-        // icon.
+        // Browsers request this path when they show a plain text file such as `/monitoring.txt`, because only an HTML
+        // page can name its own icon.
         "/favicon.ico": .init(type: "image/svg+xml", text: String(cString: dashboard_icon_svg)),
         "/monitoring.txt": .init(type: "text/plain", text: String(cString: dashboard_operations_md)),
         "/openapi.yaml": .init(type: "application/yaml", text: String(cString: dashboard_openapi_yaml)),

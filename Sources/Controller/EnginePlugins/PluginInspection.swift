@@ -64,7 +64,8 @@ extension PluginHost {
         if built.build != here.build { throw .otherBuild(built: built.build, here: here.build) }
 
         guard defined(PluginEntry.symbol) != nil else { throw .noEntry }
-        // A plugin that does not import the engine from the program must contain a hidden copy of the engine.
+        // Require the plugin to import symbols of the engine from the program. If it imports none, it has a hidden copy
+        // of the engine.
         guard symbols.contains(where: { !$0.isDefined && $0.name.hasPrefix(EngineSymbols.pluginModulePrefix) }) else {
             throw .ownEngine(in: nil)
         }

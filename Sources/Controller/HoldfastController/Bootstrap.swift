@@ -71,8 +71,8 @@ package struct Bootstrap: Sendable {
         if let data = FileManager.default.contents(atPath: self.recordFile) {
             return try? JSONDecoder().decode(Record.self, from: data)
         }
-        // The file with the record is missing. Read the addresses from the client configuration, and assume the
-        // defaults for all other options.
+        // The file that records the cluster's options is missing. Read the addresses from the client configuration
+        // instead, and assume the defaults for all other options.
         guard let addresses = try? ClientConfiguration.load(path: self.clientFile).controllers else { return nil }
         return Record(
             controllers: zip(1..., addresses).map { ClusterController(id: $0, addresses: $1[...]) },
@@ -116,8 +116,9 @@ package struct Bootstrap: Sendable {
         let lastToken = FencingToken(max(self.tokensAbove, Self.microsecondsSince1970))
         let restored = try self.backup.map { try self.restore($0, tokensAbove: lastToken) }
         var state = restored?.state ?? LeaseState(lastToken: lastToken)
-        // The cursor base is added to the log index in each cursor of a watch. Derive it from the clock, so that it
-        // exceeds all cursors of an earlier cluster, unless that cluster wrote 1,024 log entries per microsecond.
+        // Make this cluster's watch cursors larger than those of any earlier cluster. A cursor is a log index plus
+        // `cursorBase`, so derive the base from the current time. This works unless the earlier cluster wrote 1,024 log
+        // entries per microsecond.
         state.beginCluster(cursorBase: Self.microsecondsSince1970 * 1_024, salt: .random(in: .min ... .max))
         let snapshot = state.encodedSnapshot()
         let cluster = try ClusterBootstrap(controllers: self.controllers, model: restored?.model, secret: secret)
@@ -176,8 +177,9 @@ package struct Bootstrap: Sendable {
                 ? "restore it with the release that wrote it, and then upgrade" : "use another backup"
             throw ConfigurationError("\(path) cannot be restored (\(error)): \(remedy)")
         }
-        // The old cluster may have issued more fencing tokens after the backup was made. The new cluster's tokens start
-        // at the current time, so they exceed those tokens only if the clock is correct.
+        // Check that the clock is not behind the backup. The new cluster's fencing tokens start at the current time in
+        // microseconds. They must exceed all tokens of the old cluster, including those issued after the backup was
+        // made, and that requires a correct clock.
         let isClockValid = Self.microsecondsSince1970 > max(state.lastToken.rawValue, header.seconds * 1_000_000)
         guard isClockValid || self.tokensAbove > state.lastToken.rawValue else {
             throw ConfigurationError(
@@ -186,7 +188,7 @@ package struct Bootstrap: Sendable {
             )
         }
         // Leave out the old administrator account, because the new cluster's administrator gets a new login token. Also
-        // leave out the reserved accounts.
+        // leave out the internal accounts that cannot log in; see `reservedAccountPrefix`.
         let restored = state.restored(tokensAbove: tokensAbove) {
             $0 != ClusterBootstrap.administrator && !$0.hasPrefix(reservedAccountPrefix)
         }

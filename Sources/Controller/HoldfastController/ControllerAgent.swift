@@ -48,8 +48,8 @@ extension ControllerAgent {
         let configuration = settings.value
         let metrics = MetricRegistry(prefix: "holdfast_", helps: AgentProcess.engineMetrics)
         let engine = Engine(logger: logger, metrics: metrics.factory)
-        // The workers need the final `EngineControl`, which exists only after the plugins are loaded. So declare them
-        // with a placeholder, and replace it below, before any worker runs.
+        // The workers need an `EngineControl`, but the final one exists only after the plugins are loaded. So give the
+        // workers a placeholder. `setControl` replaces the placeholder below, before any worker runs.
         let (control, setControl) = Watched.make(EngineControl(engine))
         let lastIdentity = LastIdentity()
         try await self.init(

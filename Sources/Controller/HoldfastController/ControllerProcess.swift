@@ -18,8 +18,8 @@ package func runController(configurationPath path: String?) async -> Never {
     await process.run {
         let settings: LoadedSettings<ControllerConfiguration> = try process.start(version: programVersion, path: path)
         try await EmptyController.enrolIfNeeded(settings.value, logger: process.logger)
-        // Check and lock the data directory now if it is mounted. Otherwise the worker `data-directory` waits for the
-        // mount, and locks the directory then.
+        // Check the data directory's format, and lock the directory if it is already mounted. If it is not mounted yet,
+        // the worker `data-directory` later waits for the mount and acquires the lock.
         let directory = settings.value.dataDirectory
         do { try DataDirectory(path: directory).checkVersion() } catch { throw ConfigurationError("\(error)") }
         if access("\(directory)/identity", F_OK) == 0 { try await ProcessLock.acquire(directory: directory) }

@@ -41,7 +41,8 @@ struct EmptyController: Sendable {
         if settings.restoreFrom == nil { try Self.rejectMisspeltRestore() }
         mkdir(data.directory, 0o700)
         guard access(data.directory, W_OK) == 0 else {
-            // systemd starts the controller again after this error. The volume may be mounted by then.
+            // The data directory's volume may not be mounted yet. This error ends the process, and systemd then starts
+            // the controller again, so the check is repeated.
             throw IdentityError(
                 .inaccessible,
                 "cannot write to \(data.directory): mount it, and give it to user \(geteuid())"
@@ -83,7 +84,8 @@ struct EmptyController: Sendable {
         for case let address? in [self.settings.peerListen, self.settings.metricsListen] {
             servers.append(try await self.listen(on: address))
         }
-        // Report readiness now, because the other controllers may be started only after `systemctl start` has returned.
+        // Tell systemd that the service is ready, although the cluster does not exist yet. `systemctl start` waits for
+        // this notification, and the operator may start the other controllers only after that command has returned.
         self.notifier.notify(.ready)
         var known = self.settings.controllers
         while let reason = try await self.attempt(toFill: data, asking: &known) {
@@ -182,8 +184,9 @@ struct EmptyController: Sendable {
 
     private func listen(on address: HostAndPort, socket: Int32? = nil) async throws -> HTTPServer {
         let handler = EnrolmentHandler { self.description }
-        // Also present the external certificate that the operator has configured. Otherwise a client that trusts only
-        // that certificate could not receive the response that redirects it to another controller.
+        // Use the external certificate that the operator has configured, even though this controller has no data yet. A
+        // client may trust only that certificate, and it must be able to receive the response that sends it to another
+        // controller.
         _ = try? self.identity.certificates.apply(self.settings.tls, now: Date())
         return try await HTTPServer.bind(
             host: address.host,

@@ -14,8 +14,8 @@ extension ControllerConfiguration {
         (tls.certificateVerification, tls.trustRoots) = (.none, .certificates([]))
         let context = try NIOSSLContext(configuration: tls)
         do {
-            // This client asks for a WebSocket upgrade. On the path `/ready`, the server ignores that and sends an
-            // ordinary HTTP response.
+            // `RPCClient` serves as a plain HTTP client here. It asks for a WebSocket upgrade, but on the path `/ready`
+            // the server ignores that and sends an ordinary HTTP response.
             _ = try await RPCClient.connect(
                 host: ["::", "0.0.0.0"].contains(self.listen.host) ? "127.0.0.1" : self.listen.host,
                 port: self.listen.port,

@@ -62,8 +62,8 @@ extension ControllerConfiguration {
                 $0.kind == .command && (try? state.apply(entry: $0.payload, answering: false)) != nil
             }
             let models = [remains?.model, cluster?.model].compactMap { $0 }.filter { UUID(uuidString: $0) != nil }
-            // Both the log and `cluster.json` contain the UUID of the model (the set of leases), and either file can be
-            // damaged. So prefer a UUID for which the state has leases.
+            // Choose the UUID of the model (the set of leases). The log and `cluster.json` each contain one, and either
+            // file can be damaged. So prefer the UUID under which the recovered state has leases.
             guard let model = models.first(where: { !state.list(model: $0, limit: 1).isEmpty }) ?? models.first,
                 snapshot != nil || applied > 0
             else {

@@ -137,9 +137,11 @@ struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations, OperationSen
         )
         self.service.perform(
             LeaseCall(operations: [operation], timeout: timeout) { _, outcomes in
-                // This closure can run on Raft's event loop, which must not be delayed.
+                // Continue in a new task, because the lease manager can call this closure on Raft's event loop, which
+                // must not be delayed.
                 Task(executorPreference: Engine.threads) {
-                    // Convert the outcome to JSON and back, so that plugins get the same results as clients.
+                    // Encode the outcome as the API server does, and parse it as a client does. So plugins get the same
+                    // results as remote clients.
                     var json = ByteBuffer()
                     json.writeJSON { $0.writeOutcome(outcomes[0], of: operation) }
                     completion(Result { try LeaseResult(JSONValue.parse(json), of: lease, id).validated() })
@@ -172,8 +174,8 @@ struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations, OperationSen
         }
     }
 
-    /// Does nothing. A client uses this call to prevent an abandoned claim from being applied later, but the claims of
-    /// plugins are short-lived.
+    /// Does nothing. A remote client uses this call to prevent an abandoned claim from being applied later. Plugins do
+    /// not need that, because their claims request only a short duration.
     func resolve(_ claim: ClaimRequest, timeout: Duration) {}
 
     /// Does nothing, because plugins use only their own controller.

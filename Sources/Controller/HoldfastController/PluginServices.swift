@@ -18,8 +18,8 @@ extension Manifold {
         var programLeases = Manifold.computed(.programLeases, needs: .leaseManager, .identity) {
             PluginLeases(service: $0, identity: $1)
         }
-        // Plugins must be able to extend and release their leases while they stop. So a shutdown stops the users of
-        // these resources first, while Raft still accepts operations.
+        // At shutdown, stop the workers that use these two resources before all others. Raft then still accepts
+        // operations, so plugins can extend and release their leases while they stop.
         (leases.stopsFirst, programLeases.stopsFirst) = (true, true)
         return [
             .computed(.leadership, needs: .leaderFlag) { (flag: LeaderFlag) in Leadership(term: flag.term) },

@@ -5,8 +5,9 @@ import Logging
 
 /// Loads the controller's plugins from the files `NAME.so`.
 struct SharedObjects: SharedObjectLoader {
-    /// The loader, or the reason why this program cannot load shared objects, as in a test. The error is stored instead
-    /// of thrown, because plugins that are external programs still work.
+    /// The loader, or the reason why this program cannot load shared objects. A test program, for example, cannot load
+    /// them. The error is stored instead of thrown, so that the controller can still run the plugins that are external
+    /// programs.
     private let loader: Result<PluginLoader, PluginHostError>
 
     init(logger: Logger) {

@@ -21,6 +21,7 @@ package protocol APIServer: Sendable {
     func acceptPeers(_ acceptor: PeerAcceptor?)
 }
 
-/// The name prefix of accounts that can never log in. Such accounts only record the addresses of removed controllers,
-/// or are unused join tokens left over from release 0.8.
+/// The name prefix of internal entries in the table of accounts. Nobody can log in with them. Such an entry either
+/// records the address of a removed controller, or is an unused token for joining the cluster that release 0.8 has left
+/// behind.
 package let reservedAccountPrefix = "user-join-"

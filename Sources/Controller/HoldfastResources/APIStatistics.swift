@@ -60,7 +60,8 @@ package struct APIStatistics: Sendable, Hashable {
     package var connections: [Connections] = []
     /// The number of calls in progress at present.
     package var callsInFlight = 0
-    /// The number of calls that the server read late, when their connection had had a backlog for more than a second.
+    /// The number of calls that the server read late. A call counts as late if its connection has had a backlog of
+    /// unread requests for more than a second.
     package var delayedCalls: UInt64 = 0
     /// The number of audit events, by name.
     package var auditEvents: [String: UInt64] = [:]

@@ -2,8 +2,8 @@ package import DependencyEngine
 import HoldfastConsensus
 import HoldfastLeases
 
-/// A worker without which the controller cannot grant claims. The dependencies of these workers, such as
-/// `operation-hub`, are not listed, because an outage of a dependency also stops a listed worker.
+/// A worker without which the controller cannot grant claims. Workers that these cases depend on, such as
+/// `operation-hub`, need no case of their own. If such a dependency is down, one of the workers listed here stops too.
 package enum EssentialWorker: String, Sendable, CaseIterable {
     case raft
     case apiServer = "apiserver"
@@ -83,13 +83,15 @@ package struct ControllerHealth: Sendable, Equatable {
             self.problem = raft?.health.problem
         }
         self.outages = outages.filter { $0.leader == nil }
-        // A failing leader keeps its waiting clients until there is a new leader, because no other controller could
-        // serve them before that. The exception is an outage of a worker that every controller runs, because the other
-        // controllers can then serve the clients already.
+        // Normally, a failing controller ends the calls that wait, so that their clients move to another controller. A
+        // leader does not, because the other controllers cannot serve those clients until there is a new leader. The
+        // exception is an outage of a worker that every controller runs. The other controllers can then serve the
+        // clients through their own copy of that worker.
         let awaitsSuccessor = raft?.role == .leader && outages.allSatisfy(\.worker.isLeaderDuty)
         self.endsWaits = self.state == .failing && !awaitsSuccessor
-        // If this controller only lacks a leader, let operations wait for an election until their time-out. Sending
-        // them elsewhere may not help, because the whole cluster may lack a leader.
+        // Do not end operations if the only problem is that this controller has no leader. They wait for an election
+        // until their time-out instead. Sending the clients to another controller may not help, because the whole
+        // cluster may have no leader.
         self.endsOperations = self.endsWaits && (raft?.health != .isolated || !outages.isEmpty)
     }
 

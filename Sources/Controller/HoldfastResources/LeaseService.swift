@@ -55,9 +55,12 @@ package enum WaitCondition: Sendable, Hashable {
     case free
     /// The lease is held by this holder. A client that is queued for the lease waits for this condition.
     case held(by: Holder)
-    /// The lease's fencing token is larger than `since`. For a session, its version is compared instead, which comes
-    /// from the same sequence of numbers. A holder waits for this condition to notice a forced revoke immediately. With
-    /// `orRevoking`, an ordinary revoke or a request for a hand-over ends the wait too.
+    /// The lease has changed since the caller got the fencing token `since`, which means that its token is now larger.
+    /// For a session's own lease, a session version larger than `since` also counts, because versions and tokens come
+    /// from the same sequence of numbers.
+    ///
+    /// A holder waits for this condition to notice a forced revoke immediately. With `orRevoking`, an ordinary revoke
+    /// or a request for a hand-over ends the wait too.
     case changed(since: UInt64, orRevoking: Bool = false)
 
     /// Whether the condition is true for a held lease.

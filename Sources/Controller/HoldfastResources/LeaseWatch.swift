@@ -30,8 +30,9 @@ package struct WatchQuery: Sendable, Hashable {
     package var after: WatchCursor?
     /// The maximum number of changes in one answer.
     package var limit: Int
-    /// The last fencing token issued before the watched model was created. Only changes with a larger token are
-    /// returned, which hides the changes of a removed model with the same UUID.
+    /// Only changes with a fencing token larger than this are returned. This is the last token that was issued before
+    /// the watched model was created. So if a removed model had the same UUID, the watch does not return that model's
+    /// changes.
     package var tokensAbove = FencingToken(0)
 
     package init(namespace: String?, model: String, prefix: String = "", after: WatchCursor? = nil, limit: Int) {

@@ -21,8 +21,8 @@ package struct RaftStatus: Sendable, Hashable {
     package var isServing: Bool
     /// The version of the accounts in this controller's replica; see `AccountTable.version`.
     package var accountsVersion: UInt64 = 0
-    /// The number that is added to a log index to form the cursor of a watch, so that the cursors of two clusters
-    /// differ.
+    /// A watch cursor is a log index plus this number. Each cluster has a different number, so that a cursor from
+    /// another cluster can be recognized.
     package var cursorBase: UInt64 = 0
     /// The position after the last change that this controller has applied.
     package var cursor: WatchCursor { WatchCursor(index: self.cursorBase + self.appliedIndex + 1, offset: 0) }
@@ -61,8 +61,8 @@ package struct LeaseEvents: Sendable {
     /// The position of the log entry for watches: its index plus `LeaseState.cursorBase`.
     package var index: UInt64
     package var events: [LeaseEvent]
-    /// The leases, or their sessions, that this entry has revoked, but that stay held until their granted time has
-    /// passed.
+    /// The leases that this log entry has revoked, but that stay held until their granted time has passed. For a lease
+    /// in a session, the list contains the session instead.
     package var revoking: [LeaseKey]
     /// Whether changes that happened before those in `events` may be missing in the stream. This happens if the reader
     /// of the stream was too slow, or if this controller installed a snapshot of the leader. Also true in the first
@@ -136,7 +136,7 @@ package protocol RaftAdministration: Sendable {
     func add(address: String, peerAddress: String?) async throws(AdministrationError)
     /// Removes a controller, and returns when this is committed. Only the leader can do this.
     ///
-    /// - Parameter isConfirmed: whether to remove a working controller even if only two remain.
+    /// - Parameter isConfirmed: must be true to remove a reachable controller if that leaves only two voters or fewer.
     func remove(_ id: UInt64, isConfirmed: Bool) async throws(AdministrationError)
     /// Whether a controller has sent a message within the last election time-out.
     func isReachable(_ id: UInt64) async -> Bool

@@ -4,7 +4,7 @@ import HoldfastCZlib
 func crc32(of numbers: [UInt64], _ data: [[UInt8]] = []) -> UInt64 {
     let numberBytes = numbers.flatMap { withUnsafeBytes(of: $0.littleEndian, Array.init) }
     var checksum: UInt = 0
-    // For an empty array, Swift may pass a null pointer, which would make zlib begin a new checksum.
+    // Skip empty arrays. Swift may pass them as a null pointer, which would make zlib begin a new checksum.
     for bytes in [numberBytes] + data where !bytes.isEmpty { checksum = crc32_z(checksum, bytes, bytes.count) }
     return UInt64(checksum)
 }

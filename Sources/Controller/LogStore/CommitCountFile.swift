@@ -53,7 +53,8 @@ final class CommitCountFile: Sendable {
             let count = bytes.prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
             return length == bytes.count && bytes == Self.encode(count) ? (count, slot) : nil
         }
-        // After a crash, the newest slot may not be on the disk yet.
+        // Sync the file before relying on its newest count. If the previous process has crashed, that count may not be
+        // on the disk yet.
         guard let newest = counts.max(by: <), fdatasync(descriptor) == 0 else {
             close(descriptor)
             throw counts.isEmpty ? .corrupt(log, "\(path) is not valid") : .unwritable(path)

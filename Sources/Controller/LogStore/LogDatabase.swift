@@ -71,7 +71,7 @@ struct LogDatabase {
             )
         }
         // `quick_check` detects damage to the structure of the file, such as missing pages. The checksums of the rows
-        // cannot detect that.
+        // cannot detect such damage.
         let problem = try self.database.fetch("PRAGMA quick_check(1)") { try $0.text(at: 0) }
         guard problem == "ok" else { throw self.corrupt(problem ?? "it cannot be checked") }
         let owner = try self.database.fetch("SELECT cluster, server FROM owner") {
@@ -283,8 +283,9 @@ struct LogDatabase {
                 .number(UInt64(snapshot.data.count)), .number(Self.checksum(of: snapshot, configuration)),
             ]
         )
-        // Write the data separately, because an INSERT would copy all of it in memory. This saves memory only if `data`
-        // is the last column.
+        // Write the snapshot's data into the row that was just inserted. Passing the data to the INSERT would make
+        // SQLite copy all of it in memory. The separate write avoids the copy only if `data` is the table's last
+        // column.
         try self.database.overwriteBlob(table: "snapshot", column: "data", row: 1, with: snapshot.data)
     }
 

@@ -18,9 +18,9 @@ package struct LogOrigin: Codable {
     }
 
     private let log: FileIdentity
-    /// The inode and creation time of the file that stores this origin. The controller recreates that file whenever it
-    /// opens or closes the log. So if a backup is copied over the existing files, the value in the backup does not
-    /// match the file any more.
+    /// The inode and creation time of the `.origin` file, in which this value is stored. The controller creates that
+    /// file again whenever it opens or closes the log, so its identity changes. If someone copies a backup over the
+    /// existing files, the identity stored in the backup no longer matches the file, which reveals the copy.
     private let own: FileIdentity
     /// How often the log was opened and closed. The log contains this number too. If the log's number is lower, someone
     /// has overwritten the log with an older copy.

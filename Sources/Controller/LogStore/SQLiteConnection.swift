@@ -68,7 +68,8 @@ final class SQLiteConnection {
 
     /// Closes the file. After this, all other methods throw.
     ///
-    /// If this connection has changed nothing, the files stay as they are. SQLite would otherwise delete a damaged WAL.
+    /// If this connection has changed nothing, this method turns off SQLite's final checkpoint, so the files stay as
+    /// they are. The checkpoint would delete the write-ahead log (WAL), even a damaged one.
     func close() throws {
         if let handle {
             try self.check(holdfast_sqlite_checkpoint_on_close(handle, sqlite3_total_changes64(handle) > 0 ? 1 : 0))
@@ -106,7 +107,8 @@ final class SQLiteConnection {
 
     func fetchNumber(_ sql: String) throws -> UInt64? { try self.fetch(sql) { try $0.optionalNumber(at: 0) } }
 
-    /// Reads a blob without the second copy that a query would make.
+    /// Reads a blob directly into an array. A query would need more memory, because SQLite would first make its own
+    /// copy of the blob.
     func readBlob(table: String, column: String, row: Int64) throws -> [UInt8] {
         var blob: OpaquePointer?
         try self.check(sqlite3_blob_open(self.handle, "main", table, column, row, 0, &blob))

@@ -19,9 +19,9 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
         let connection = try SQLiteConnection(path: path)
         // Do not allow other processes to read or write the log. SQLite then also needs no file for shared memory.
         try connection.execute("PRAGMA locking_mode = EXCLUSIVE")
-        // Use pages of 1 KiB. Each commit writes at least two pages, one for the entry and one for the count of
-        // commits, so larger pages would wear out the disk. With smaller pages, large entries would need more system
-        // calls.
+        // Use pages of 1 KiB, as a compromise. Larger pages would wear out the disk, because each commit writes at
+        // least two whole pages: one for the log entry and one for the count of commits. Smaller pages would need more
+        // system calls for large entries.
         if isNew { try connection.execute("PRAGMA page_size = 1024; PRAGMA journal_mode = WAL") }
         try connection.execute("PRAGMA synchronous = FULL")
         // By default, Debian's SQLite overwrites deleted entries and snapshots with zeros, which doubles the writes.
@@ -122,8 +122,8 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
             if let model { try database.require(model: model) }
             uses = try database.countUse(after: expected)
         }
-        // If the new `LogOrigin` cannot be saved, for example on a full disk, the previous one stays valid. So throw
-        // only if there is no previous one.
+        // Saving the new `LogOrigin` can fail, for example on a full disk. Ignore that if an earlier origin exists,
+        // because it stays valid. Throw only if there is none (`expected` is 0).
         do { try LogOrigin.save(of: self.path, uses: uses) } catch { if expected == 0 { throw error } }
     }
 
@@ -173,8 +173,9 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
             do { try database.database.inTransaction(change) } catch let error as SQLiteError
                 where error.code == SQLITE_FULL
             {
-                // Each change is appended to SQLite's write-ahead log, which needs disk space. After a checkpoint,
-                // SQLite overwrites that file instead, so the retry can succeed on a full disk.
+                // The disk is full, so make a checkpoint and try again. SQLite normally appends each change to its
+                // write-ahead log, which needs new disk space. After a checkpoint, SQLite overwrites that file from its
+                // beginning, which needs none.
                 try database.database.execute("PRAGMA wal_checkpoint(RESTART)")
                 try database.database.inTransaction(change)
             }

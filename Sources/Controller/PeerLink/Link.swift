@@ -18,39 +18,42 @@ final class Link: Sendable {
         /// Whether the controller with the larger id has opened `channel`. If both controllers connect at once, they
         /// keep that connection.
         var isPreferred = false
-        /// The other controller's record of its starts, from its first message on `channel`. A different record in a
-        /// later hello shows that it has restarted.
+        /// The other controller's record of when it was started, from its first message (`PeerHello`) on `channel`. If
+        /// a later connection brings a different record, that controller has restarted.
         var peerStarts: Starts?
         /// Whether a write is in progress or scheduled. Messages that are queued in the meantime are sent by later
         /// writes.
         var isWriting = false
         var isConnecting = false
-        /// Whether this controller has sent its hello on a connection that it has opened, and waits for the answer.
+        /// Whether this controller has opened a connection, has sent its first message (`PeerHello`) on it, and waits
+        /// for the answer.
         var awaitsHello = false
         var retry: Scheduled<Void>?
         var backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(1))
         /// The last failure that was logged. If the same failure happens again, it is logged at a lower level.
         var loggedFailure = ""
         var isClosed = false
-        /// How many more quick connection attempts this link may make after a disconnect. A refused attempt shows that
-        /// the other controller's process has ended. One attempt is not enough, because it can arrive before the kernel
-        /// has closed the port of that process.
+        /// How many more quick connection attempts this link may make after a disconnect. These attempts test whether
+        /// the other controller's process has ended, in which case its port refuses the connection. Several attempts
+        /// are needed, because the first one can arrive before the kernel has closed that port.
         var probes = 0
         /// The number of connections that were opened so far.
         var connections: UInt64 = 0
 
-        /// Decides whether to use a new connection that the controller with the smaller id has opened. Normally, a
-        /// connection that the controller with the larger id has opened is preferred.
+        /// Decides whether to use a new connection that is not the preferred one. If both controllers connect to each
+        /// other, the preferred connection is the one that the controller with the larger id has opened.
         func needsConnection(after hello: PeerHello, isInitiator: Bool) -> Bool {
-            // If the other controller has restarted, the current connection is dead, even if it has not timed out yet.
+            // Replace the current connection if it is not the preferred one. Also replace it if the other controller
+            // has restarted, because the current connection is then dead, even if it has not timed out yet.
             if self.channel != nil { return !self.isPreferred || self.peerStarts != hello.starts }
-            // Once this controller has sent its hello on the preferred connection, the other controller may already be
-            // using that connection.
+            // No connection is in use, so accept the new one, with one exception. This controller may have opened the
+            // preferred connection and already sent its first message (`PeerHello`) on it. The other controller may
+            // then be using that connection already.
             return isInitiator || !self.awaitsHello
         }
     }
 
-    /// The hello that this controller sends to the other one on a new connection.
+    /// The first message that this controller sends to the other controller on each new connection.
     let hello: PeerHello
     let controller: ClusterController
     let starts: StartHistory?
@@ -232,7 +235,7 @@ final class Link: Sendable {
             return (true, channel)
         }
         if let idle, stream == .raft, idle.eventLoop.inEventLoop {
-            // Write now, because a commit waits for this message.
+            // Write a Raft message immediately, because the commit of a log entry may be waiting for it.
             self.write(to: idle)
         } else if let idle {
             // Write later, on the event loop. Messages that are queued until then can be sent together.

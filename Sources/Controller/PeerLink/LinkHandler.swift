@@ -213,9 +213,9 @@ final class LinkHandler: ChannelInboundHandler {
             if !self.isInitiator { self.sendHello(context) }
         }
         guard isUsed else { return self.end(Self.unneeded, context) }
-        // Raise the read limits. An accepted connection begins with the API server's limits for clients, which allow
-        // one small read per iteration of the event loop. With those limits, a busy leader would leave a backlog in the
-        // socket, where urgent messages cannot overtake others.
+        // Raise the read limits. A connection that the API server has accepted begins with the limits for clients: one
+        // small read per iteration of the event loop. A busy leader would then read too slowly, and urgent messages
+        // would wait in the socket behind all others.
         let options = context.channel.syncOptions
         try? options?.setOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: Self.readLimit.bytes))
         try? options?.setOption(.maxMessagesPerRead, value: Self.readLimit.count)
@@ -248,8 +248,9 @@ final class LinkHandler: ChannelInboundHandler {
     /// this can take seconds with TLS.
     private func end(_ reason: String, _ context: ChannelHandlerContext) {
         guard self.state != .ended else { return }
-        // Notify the link only if this controller opened the connection, or if the connection was in use. Otherwise the
-        // link could treat this as a failure of its own attempt to connect.
+        // Notify the `Link` only if this controller opened the connection, or if the link was using the connection. The
+        // link must not be notified of an unused incoming connection, because it could mistake that for a failure of
+        // its own attempt to connect.
         let concernsLink = self.isInitiator || self.state == .open
         self.state = .ended
         self.received = self.received.map { _ in [] }

@@ -15,7 +15,8 @@ struct PeerHello: Hashable, Sendable {
     /// The record of the latest times that the sender was started, with which the receiver detects an outdated disk.
     /// Nil if the sender's disk was too full to save any record.
     var starts: Starts?
-    /// The last committed log entry that the receiver has acknowledged to the sender.
+    /// The index of the last committed log entry that the receiver of this message has earlier reported as stored. With
+    /// it, the receiver can detect that its log has lost entries.
     var acknowledged: UInt64 = 0
 
     /// The newest version that both controllers support, or `nil` if they have no version in common.

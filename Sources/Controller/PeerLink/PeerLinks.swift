@@ -120,9 +120,9 @@ package final class PeerLinks: Sendable {
     /// certificate. Call this on the channel's event loop.
     package func accept(_ channel: any Channel, from peer: UInt64) -> EventLoopFuture<Void> {
         let link = self.openLinks.withLock { links in
-            // Accept a controller that is not in the list of members yet. This controller may have missed the log entry
-            // that added it, and it may even be the leader by now. Its address is not needed yet, because it reconnects
-            // by itself if necessary.
+            // Accept a controller that is not in the list of members yet. The local controller may have missed the log
+            // entry that added the peer, and the peer may even be the leader by now. The peer's address can stay empty,
+            // because the peer reconnects by itself if necessary.
             if links?[peer] == nil, peer > self.local, !self.members.current.excludes(peer) {
                 links?[peer] = self.makeLink(ClusterController(id: peer, address: ""))
             }

@@ -21,7 +21,8 @@ final class APIClient: Sendable {
     /// The client's IP address.
     let address: String
     let operationIDs = OperationIDs()
-    /// Whether the next call of Juju's `AllWatcher.Next` is the first one of its watcher.
+    /// True from the time when the client creates an `AllWatcher` of Juju's API until its first call of `Next`. Only
+    /// that first call gets a response.
     let hasNewWatcher = Locked(false)
     /// The backup that the client is reading.
     let backup = Locked<[UInt8]>([])
@@ -47,9 +48,11 @@ final class APIClient: Sendable {
         self.wantsBriefResults = wantsBriefResults
     }
 
-    /// Returns a number that identifies the program that makes a new call; see `LeaseCall.caller`. A script that runs a
-    /// command in a loop opens a new connection for each call. To treat such a script as one program, the first call of
-    /// a connection gets a number that depends only on the account and the IP address.
+    /// Returns a number that identifies the program that is making a new call; see `LeaseCall.caller`.
+    ///
+    /// Normally, each connection has its own random number. But the first call on a connection gets a number that
+    /// depends only on the account and the IP address. So a script that runs a command in a loop counts as one program,
+    /// although it opens a new connection for each call.
     func nextCaller() -> UInt64 {
         let isFirstCall = self.hasCalled.withLock { !exchange(&$0, with: true) }
         return isFirstCall ? self.quota.id ^ UInt64(truncatingIfNeeded: self.address.hashValue) : self.callerID
@@ -82,8 +85,9 @@ final class APIClient: Sendable {
     /// Whether this client owns `name`, which is the name of a holder or of an entity that pins a lease.
     private func owns(_ name: String) -> Bool { Holder.owner(of: name.utf8) == self.tag.name }
 
-    /// Returns the name (the entity) under which this client pins a lease. Unless the client is an administrator, the
-    /// result includes the client's own name, so that the pin counts against its quota.
+    /// Returns the name under which this client pins a lease, which the API calls the entity. If the client requests a
+    /// name that it does not own, its own name is added as a prefix, so that the pin counts against its quota.
+    /// Administrators get the requested name unchanged.
     func entity(_ requested: String?) -> String {
         guard let requested else { return self.tag.description }
         return self.role == .admin || self.owns(requested) ? requested : "\(self.tag.name)/\(requested)"
@@ -101,17 +105,17 @@ final class APIClient: Sendable {
     /// - Returns: the leases and pins that are now reserved. The caller must pass them to
     ///   `AccountQuota.endReservation`.
     func authorize(_ operations: [LeaseOperation], raft: (any RaftService)?) throws(RPCFailure) -> Usage {
-        // A lease counts against the quota of the account in its holder's name. So an operator of one team must not use
-        // holder names of other accounts.
+        // An operator who manages only some models must not request leases under the holder names of other accounts. A
+        // lease counts against the quota of the account in its holder name, so the operator could use up their quotas.
         if self.role == .operator, !self.operatesCluster {
             for operation in operations where operation.kind.requestsLease { try self.checkHolder(of: operation) }
         }
         try self.checkRate(of: operations, raft: raft)
         guard operations.contains(where: { $0.kind == .claim || $0.kind == .pin }) else { return .zero }
         guard let raft else {
-            // While Raft is not running, the checks below cannot read the leases. An administrator can skip them,
-            // because only the limit for the total size of the state applies to administrators, and the leader checks
-            // that limit too.
+            // Raft is not running, so the quota checks below cannot read the leases. Let an administrator's call pass
+            // anyway. The only limit for administrators is the total size of the state, and the leader checks that
+            // limit too.
             if self.role == .admin { return .zero }
             throw .tryAgain(Rejection(.tryAgain))
         }

@@ -22,7 +22,7 @@ final class AccountDirectory: Sendable {
 
     private let limits: APILimits
     private let shared: SharedQuota
-    /// The quota of the clients that log in with a certificate.
+    /// The quota for the other controllers, which log in with a certificate instead of an account.
     private let controllers: AccountQuota
     private let state: Locked<State>
 
@@ -111,9 +111,9 @@ final class AccountDirectory: Sendable {
         }
     }
 
-    /// Counts a log-in with wrong credentials, and returns the error for the client. Too many failures get a "too many
-    /// log-ins" error. That limit does not block correct log-ins, because an attacker could otherwise lock out all
-    /// clients.
+    /// Counts a log-in with wrong credentials, and returns the error for the client. If log-ins fail too often, the
+    /// error is "too many log-ins". This limit applies only to wrong credentials. If it also applied to correct ones,
+    /// an attacker could lock out all clients.
     ///
     /// - Parameter isCaughtUp: see `APIServices.isCaughtUp`. If it is false, the credentials may be newer than this
     ///   controller's accounts.
@@ -172,8 +172,9 @@ final class AccountDirectory: Sendable {
         for client in changed { client.endForbiddenWaits() }
     }
 
-    /// Loads the accounts that `follow` has saved in `file`. After a restart, Raft applies the latest log entries only
-    /// when there is a leader. Without this file, the controller would accept revoked account tokens until then.
+    /// Loads the accounts that `follow` has saved in `file`. The file is needed after a restart, because Raft applies
+    /// the latest changes of the accounts only once there is a leader. Until then, the controller would use outdated
+    /// accounts and accept tokens that have been revoked.
     func load(from file: String) throws {
         guard FileManager.default.fileExists(atPath: file) else { return }
         do {

@@ -21,8 +21,8 @@ final class AccountQuota: Sendable {
     /// The leases and pins that the account has requested, but that the local replica does not contain yet.
     private struct Reservations {
         var total = Usage()
-        /// The reservations of calls that have finished. Each reservation is removed when the local replica has applied
-        /// the log entry at `index`, because the replica then counts these leases and pins itself.
+        /// The quota that is still reserved for calls that have finished. Each reservation is removed when the local
+        /// replica has applied the log entry at `index`, because the replica then counts these leases and pins itself.
         var finished = Deque<(index: UInt64, usage: Usage)>()
     }
 
@@ -47,8 +47,9 @@ final class AccountQuota: Sendable {
         self.connections = ConnectionGroup(id: id, memoryBytes: limits.accountMemoryBytes)
         let hasRate = role != .admin && limits.accountBytesPerSecond > 0
         self.operations = hasRate ? ClientBudget(bytesPerSecond: limits.accountBytesPerSecond) : nil
-        // Round the delays to steps of 50 ms. Delayed reads then resume together, and need only one request to the
-        // leader for a read index.
+        // The rate limit delays large reads (scans). Round these delays to steps of 50 ms, so that several delayed
+        // reads resume together. They can then share the request to the leader that every read needs (the request for a
+        // read index).
         let scans = ClientBudget(
             bytesPerSecond: limits.accountScanBytesPerSecond,
             group: role == .user ? shared.scans : nil,

@@ -3,8 +3,9 @@ import HoldfastLeases
 import HoldfastResources
 
 struct APIAccount: Sendable, Hashable {
-    /// A tag, such as `user-alice` or `application-mysql`. For an agent outside the first model, the tag is followed by
-    /// a colon and the agent's model.
+    /// The account's name, which is a tag in Juju's notation, such as `user-alice` or `application-mysql`. If the
+    /// account belongs to a Juju agent in a model other than the cluster's first model, the tag is followed by a colon
+    /// and the name of that model.
     var name: String
     var role: Role
     var tokenHash: String
@@ -92,8 +93,8 @@ struct Accounts: Sendable {
         for key in [name, model.uuid] { self.modelsByName[key] = model }
     }
 
-    /// The models that an account can use, beginning with its default model. `nil` stands for another controller, which
-    /// can use every model.
+    /// The models that an account can use, beginning with its default model. Pass `nil` if the client is another
+    /// controller, which has no account and can use every model.
     func models(of account: APIAccount?) -> [Model] {
         guard let account, account.role != .admin else {
             return self.modelsByNumber.values.sorted { $0.number < $1.number }

@@ -5,10 +5,14 @@ import HoldfastLeases
 import HoldfastRPC
 import HoldfastResources
 
-// The cluster records the address of each removed controller. Otherwise, that controller would join again as soon as
-// its data is deleted. Each record is stored as a removed account with a reserved name, so that the previous release
-// can still read the state. A record is ignored while a member has its address, so a record that remains after a failed
-// removal does no harm.
+// The cluster records the address of each removed controller, to keep that controller from joining again when its data
+// is deleted.
+//
+// Each record is stored in the table of accounts, as a removed account with a reserved name. This format lets the
+// previous release still read the state.
+//
+// A record has no effect while a member of the cluster has the recorded address. So it does no harm if a removal fails
+// and leaves its record behind.
 
 extension FacadeCall {
     /// Adds or deletes the record that keeps a removed controller at `address` from joining the cluster again.
@@ -30,9 +34,9 @@ extension APIServices {
     /// Throws if a controller without data asks to join from the address of a controller that an administrator has
     /// removed.
     ///
-    /// If the new controller replaces a current member at that address, deletes the record of the removal instead.
-    /// Otherwise the record would keep the new controller out if the leader crashed between removing the old member and
-    /// adding the new one.
+    /// If the address still belongs to a member, which the new controller replaces, this method does not throw. It
+    /// deletes the record of the removal instead. The leader could crash after removing the old member and before
+    /// adding the new one, and a remaining record would then keep the new controller out.
     func prepareAdmission(_ request: Enrolment.Request) async throws(RPCFailure) {
         guard let table = self.raft.current?.read({ $0.accounts }) else { throw .notLeader(nil) }
         let address = request.controller.address

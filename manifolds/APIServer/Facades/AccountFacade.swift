@@ -182,8 +182,8 @@ extension Accounts {
             )
         }
         guard hash != account.tokenHash else {
-            // The account already has the requested token. A command is needed only if a previous token is still valid,
-            // and the caller has not asked to keep it.
+            // The account already has the requested token, so usually there is nothing to change. But if its previous
+            // token is still valid and the caller has not asked to keep that token, make it invalid now.
             return hasOldToken && milliseconds == nil ? keepingCurrentToken(for: 0) : nil
         }
         guard let milliseconds else {
@@ -191,8 +191,8 @@ extension Accounts {
             changed.tokenHash = hash
             return self.command(settingAccount: account.name, to: changed)
         }
-        // An account can keep only one previous token. A second rotation would invalidate that token early, and
-        // disconnect the clients that still use it.
+        // Reject the change while a previous token is still valid. An account can keep only one previous token, so the
+        // change would invalidate that token early, and disconnect the clients that still use it.
         guard !hasOldToken else {
             throw .notValid(
                 "the previous token of \(account.name) is still valid: wait for its end, or repeat the last rotation with the same token. A rotation that keeps no old token ends it at once"

@@ -174,8 +174,8 @@ private enum Singular {
         let tag = try fields.requiredText(field, bytes: 1...EntityTag.maximumLength)
         let names = ["model-": call.model, "controller-": call.services.identity.clusterID]
         guard let (_, name) = names.first(where: { tag == $0 + $1 }) else { throw .permissionDenied }
-        // The lease that is named after the cluster is always stored in the first model, so that the clients of all
-        // models compete for the same lease.
+        // A lease that is named after a model is stored in that model. The lease that is named after the cluster is
+        // always stored in the cluster's first model, so that the clients of all models compete for the same lease.
         let model = name == call.model ? call.model : call.services.identity.model
         return LeaseKey(namespace: LeaseNamespace.singularController, model: model, name: name)
     }
@@ -241,8 +241,8 @@ extension RPCFailure {
     init?(claim outcome: OperationOutcome, denied: String) {
         switch outcome {
         case .applied(.granted(let grant), _):
-            // The claim was successful, but its lease has ended since then. This can happen if the lease manager had to
-            // send the claim again to find out the outcome.
+            // A granted claim is a success, unless no time remains, which means that the lease has already ended. That
+            // can happen if the lease manager had to send the claim again to find out its outcome.
             guard grant.remainingMilliseconds == 0 else { return nil }
             self = .leaseTimeout
         case .applied(.held, _), .applied(.notHeld, _), .applied(.noSession, _), .applied(.revoking, _),

@@ -116,9 +116,10 @@ extension FacadeCall {
                     invalid,
                     globalTime: services.globalTime,
                     lastID: services.currentIdentity.lastID,
-                    // Send the leader's address, so that the client can send later calls directly to the leader. Only
-                    // client libraries use the address, and only they ask for brief results. Omit it for extensions,
-                    // which run in the background and need not be fast.
+                    // Send the leader's address, so that the client can send later calls directly to the leader. Send
+                    // it only to clients that have asked for brief results. These are the client libraries, and no
+                    // other client uses the address. Omit the address for lease extensions, which run in the background
+                    // and need not be fast.
                     leader: client.wantsBriefResults && operations.first?.kind != .extend ? services.otherLeader : nil
                 ) {
                     $0.writeOutcome(outcomes[$1], of: operations[$1], isBrief: client.wantsBriefResults)

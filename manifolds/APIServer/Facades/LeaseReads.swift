@@ -247,8 +247,9 @@ enum LeaseReads {
                         text,
                         item in
                         text.writeMember("{\"lease\":", item.0.key.name)
-                        // Report `free` for every wait that has not timed out, even if the lease is held and only the
-                        // wait's condition was met. In that case, the field `event` says what happened.
+                        // The outcome is `held` after a time-out, and `free` in all other cases. So it is also `free`
+                        // if the lease is still held, but the wait's additional condition was met. The field `event`
+                        // then says what happened.
                         text.writeMember(",\"outcome\":", item.1 == .timedOut ? "held" : "free")
                         if item.1 == .conditionMet {
                             let event = if case .held = item.0.condition { "granted" } else { "changed" }

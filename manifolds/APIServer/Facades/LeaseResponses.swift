@@ -191,8 +191,9 @@ extension JSONWriter {
         case .notHeld:
             self.writeStaticString(",\"outcome\":\"never\",\"reason\":\"not-held\"")
         case .revoked where operation.kind.requestsLease:
-            // The claim or extension was denied, because an operator had revoked the lease. The lease has now ended, so
-            // report `not-held` and not `revoking`.
+            // The claim or extension was denied, because an operator had revoked the lease. Report the reason
+            // `not-held`, because the lease has already ended. The reason `revoking` is for a revoked lease that still
+            // has time left.
             self.writeStaticString(",\"outcome\":\"never\",\"reason\":\"not-held\"")
         case .revoking(let remaining) where operation.kind.requestsLease:
             self.writeMember(",\"outcome\":\"never\",\"reason\":\"revoking\",\"expires-in-ms\":", remaining)
@@ -215,9 +216,9 @@ extension JSONWriter {
         case .refused(let reason):
             self.writeMember(",\"outcome\":\"refused\",\"reason\":\"full\",\"message\":", reason)
         case .resolved(.applied(.revoking(let remaining))):
-            // This is the answer to `Resolve`, and only the client knows what kind of operation it asked about. With
-            // the reason `revoking`, the client can tell the outcome: a revoke was successful, but a claim or an
-            // extension was denied.
+            // `Resolve` asks for the outcome of an earlier operation, and the server does not know what kind of
+            // operation that was. So report the reason `revoking`, and let the client interpret it: a revoke was
+            // successful, but a claim or an extension was denied.
             self.writeMember(",\"outcome\":\"applied\",\"reason\":\"revoking\",\"expires-in-ms\":", remaining)
         case .resolved(.applied(.revoked)):
             self.writeStaticString(",\"outcome\":\"applied\",\"reason\":\"revoked\"")

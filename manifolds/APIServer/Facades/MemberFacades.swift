@@ -32,8 +32,8 @@ extension Facade {
                 try await call.changeMembers("remove controller \(id)") { raft async throws(AdministrationError) in
                     try await raft.remove(id, isConfirmed: request.force == true)
                 }
-                // Record the address again. A new controller that asked to join from this address may have made the
-                // leader delete the record in the meantime.
+                // Record the removed controller's address a second time. During the removal, a new controller may have
+                // asked to join from this address, which makes the leader delete the first record.
                 if let address { _ = try? await call.setRemoved(true, at: address) }
                 return NoFields()
             },
@@ -56,7 +56,8 @@ extension Facade {
         typedMethods: [
             .task(API.createBackup, kind: .scan) { call, request async throws(RPCFailure) in
                 let isLocal = request.local == true
-                // This waits until the replica is up to date, which needs a leader.
+                // Call `currentAccounts` only for its side effect: it waits until this controller's copy of the state
+                // is up to date. That needs a leader, so a local backup skips it.
                 if !isLocal { _ = try await call.currentAccounts() }
                 guard
                     let backup = await call.services.raft.current?.administration?.backup(includingUncommitted: isLocal)

@@ -100,8 +100,8 @@ extension FacadeCall {
                         "the model \(model.name) has held or pinned leases: end those that 'holdfast lease list --model \(model.name)' shows"
                 )
             }
-            // Do not remove the default model of an account that also uses other models. That account would lose access
-            // to its other models too.
+            // Do not remove this model if it is the default model of an account that also uses other models. An account
+            // without its default model would lose access to its other models too.
             let shared = accounts.byName.values.first {
                 $0.models.first == model.number && accounts.models(of: $0).count > 1
             }

@@ -59,7 +59,8 @@ extension Facade {
 extension APIServices {
     fileprivate func clusterStatus(for client: APIClient) -> ClusterStatus {
         let health = self.health
-        // The accounts of Juju's units get no alarms. They cannot see the dashboard either.
+        // Report alarms only to accounts with at least the role `user`. The accounts of Juju's units have a lower role,
+        // and cannot see the dashboard either.
         let clusterReports = client.role.includes(.user) ? self.clusterReports?.current : nil
         let alarms = clusterReports?.alarms(showsErrors: client.operatesCluster) { client.models.find($0) != nil }
         let status = self.raft.current?.status

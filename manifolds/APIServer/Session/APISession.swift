@@ -154,7 +154,7 @@ final class APISession: RPCHandler {
         }
         let format = MetricsFormat(accept: request.headers["accept"].joined(separator: ","))
         Task(executorPreference: ReadExecutor.short) {
-            // Close the connection, because the port for metrics allows only a few connections.
+            // Send the header `connection: close`, because the port for metrics allows only a few open connections.
             let body = ByteBuffer(bytes: page.bytes(format))
             send(HTTPResponse(.ok, contentType: format.rawValue, body: body, headers: ["connection": "close"]))
         }
@@ -199,7 +199,8 @@ final class APISession: RPCHandler {
             ($0.client, $0.isClosed, $0.limits.failedLoginDelay)
         }
         guard !isClosed else { return completion(.failure(.cancelled)) }
-        // Read `isCaughtUp` before the accounts, so that the accounts are at least as recent as this value.
+        // Read `isCaughtUp` first and the accounts afterwards. If this controller has caught up with the leader, the
+        // accounts that are read below are then up to date too.
         let isCaughtUp = (isSecondCheck || client != nil) && self.services.isCaughtUp
         if isSecondCheck { self.services.updateAccounts() }
         let tag = login.tag ?? self.services.accounts.current.tag(ofToken: login.token) ?? ""
@@ -233,8 +234,8 @@ final class APISession: RPCHandler {
             guard case .success(let client?) = result else {
                 if isSecondCheck { throw accounts.loginFailed(isCaughtUp: isCaughtUp) }
                 // The account token is valid, but the log-in has failed, perhaps because this controller has not
-                // applied a new model or grant yet. So catch up with the leader, and try again. A wrong token causes no
-                // request to the leader, only a second check after a delay.
+                // applied a new model or grant yet. So catch up with the leader, and try again. If the token is wrong,
+                // do not contact the leader, and only check the token again after a delay.
                 if case .failure = result {
                     return self.services.updateReplica(on: self.connection.eventLoop) { failure in
                         if let failure {
