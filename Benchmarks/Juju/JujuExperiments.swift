@@ -47,8 +47,8 @@ enum JujuExperiment: String, Sendable, CaseIterable {
     {
         var loads: [LoadProcess] = []
         for (previous, total) in zip([0] + self.totals, self.totals) {
-            // The clients begin one after the other during the ramp-up time. Make this time a multiple of the time
-            // between renewals, so that the renewals arrive at an even rate.
+            // The clients start one after the other during the ramp-up time. Choose a ramp-up time that is a multiple
+            // of the time between two renewals (4.5 s), so that the renewals arrive at an even rate.
             let times = "--claim-time 5s --renewtime 4.5s --ramp-up \(stepSeconds < 30 ? "4.5s" : "18s")"
             // Use the administrator's configuration, because its account token lets every simulated Juju unit log in.
             let load = try await LoadProcess(

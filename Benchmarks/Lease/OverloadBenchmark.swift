@@ -21,9 +21,9 @@ struct Overload: Sendable {
             : ClusterSettings(appendMilliseconds: 20, batchOperations: 32, isDetached: true)
         settings.transport = self.transport
         return try await LocalCluster.with(self.children, settings) { cluster in
-            // With many operations in each call, processor time limits the cluster's capacity. So restrict
-            // `leaseclaimer` to one core. Otherwise it would take processor time from the controllers during the
-            // overload, and lower that capacity.
+            // Restrict `leaseclaimer` to one core if each call has many operations. In that case, processor time is
+            // what limits the cluster's capacity. An unrestricted `leaseclaimer` would take processor time from the
+            // controllers during the overload, and so lower the capacity.
             let usesOneCore = self.bulk > 1
             let probe = try await LoadProcess(
                 self.capacityArguments,
@@ -187,9 +187,9 @@ struct OverloadResult: Sendable {
         return after.first { $0.notGranted == 0 && ($0.p99 ?? .infinity) <= limit }.map { $0.at - self.end }
     }
 
-    /// The time from the crash of the leader until the cluster grants almost as many operations per second as before:
-    /// at least 95 % of the median between the start of the overload and the crash. `nil` if there was no crash, or if
-    /// the overload ended first.
+    /// The time that the cluster needed to recover from the crash of its leader. The cluster has recovered when its
+    /// grants per second reach 95 % of their median between the start of the overload and the crash. `nil` if there was
+    /// no crash, or if the overload ended before the recovery.
     var crashRecoverySeconds: Double? {
         guard let crash = self.crash else { return nil }
         let overload = self.result.seconds.filter { $0.at > self.start + 1 && $0.at <= self.end }

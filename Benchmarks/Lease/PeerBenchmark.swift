@@ -28,7 +28,7 @@ struct PeerBenchmark {
 
     private struct Work {
         var name: String
-        /// The operation of `etcdbench`, and the number of calls in flight.
+        /// The operation that the load tool `etcdbench` sends and the number of calls in flight, such as `claim:256`.
         var etcd: String
         var holdfast: Client
         var isLatency = false
@@ -46,10 +46,10 @@ struct PeerBenchmark {
         Work(name: "extensions", etcd: "extend:256", holdfast: .generator("--mix extend=1 --in-flight 256")),
         Work(name: "bulk", etcd: "batch128:32", holdfast: .generator("--mix extend=1 --in-flight 4096 --bulk 128")),
         Work(name: "one-claim", etcd: "claim:1", holdfast: .generator("--mix claim=1 --in-flight 1"), isLatency: true),
-        // etcd answers heartbeats from memory. Holdfast replicates them in batches, so it needs more concurrent
-        // requests for its highest rate. A session of 16 s is due for its next heartbeat after a quarter of that time,
-        // which is 4 s. So with 200,000 sessions, no heartbeat comes early as long as at most 50,000 are sent each
-        // second.
+        // This workload measures heartbeats, which keep sessions alive. Holdfast gets more concurrent requests than
+        // etcd, because it replicates heartbeats in batches, whereas etcd answers them from memory. The workload uses
+        // 200,000 sessions, so that no heartbeat is sent before it is due. A session of 16 s needs a heartbeat every
+        // 4 s, so these sessions allow up to 50,000 heartbeats per second.
         Work(
             name: "heartbeats",
             etcd: "keepalive:256",

@@ -56,8 +56,8 @@ extension LoadResult {
                     counts.offered, counts.started, counts.notSent, counts.granted, counts.denied, counts.rejections,
                     counts.unknown,
                 ]
-                // In the mode `closed`, show a dash in the first three columns, because the client library does not
-                // report how many operations it sends.
+                // Show a dash for "offered", "started" and "not sent" if the run has used the client library (the mode
+                // `closed`). The library does not report how many operations it sends.
                 return [name] + numbers.enumerated().map { self.mode == .closed && $0 < 3 ? "–" : "\($1)" }
             }
         )

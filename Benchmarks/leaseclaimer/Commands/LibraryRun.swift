@@ -11,9 +11,9 @@ struct LibraryRun: Sendable {
         var claimTime: TimeAmount
     }
 
-    /// The maximum number of contenders that share one `LeaseClient`. A controller allows 16,384 calls on one
-    /// connection to wait for a lease, and each contender needs one such call. The rest is a reserve for waiting calls
-    /// that the library has cancelled.
+    /// The maximum number of contenders (simulated programs) that share one `LeaseClient`. Each contender makes one
+    /// call that waits for its lease, and a controller allows 16,384 waiting calls on one connection. This limit is
+    /// much lower, to leave a reserve for waiting calls that the library has cancelled.
     private static let contendersPerClient = 8_000
 
     private let options: LoadOptions
@@ -93,8 +93,8 @@ struct LibraryRun: Sendable {
         }
     }
 
-    /// How many positions in `clients` lie between the first client of one lease and the first client of the next
-    /// lease.
+    /// The step with which leases are assigned to `clients`. The contenders (simulated programs) for the lease with
+    /// index n use consecutive clients, beginning at the position `n * clientStride`.
     private var clientStride: Int { self.options.sharing == .perContender ? self.contendersPerLease : 1 }
 
     /// Claims the lease with this index and holds it. Claims it again whenever it is lost. `number` identifies this
@@ -109,9 +109,9 @@ struct LibraryRun: Sendable {
         while !Task.isCancelled {
             do {
                 try await client.withLease(lease, holder: holder, for: Duration(self.plan.claimTime)) { held in
-                    // Record the end of the holding time here, and not in the `catch` below. `withLease` releases a
-                    // lost lease before it throws, so by then the next holder may have it, which would look like two
-                    // holders at once.
+                    // Record here, and not in the `catch` below, that this contender no longer holds the lease.
+                    // `withLease` releases a lost lease before it throws. So when the `catch` runs, another contender
+                    // may already have the lease, and the statistics would report two holders at once.
                     defer {
                         self.recorder.state.withLock {
                             $0.statistics.tenures.end(lease: index, contender: number, now: .now)

@@ -77,8 +77,8 @@ struct LeaseRequestWriter: Sendable {
             Self.write(lease(call.owner(index)), template, to: &buffer)
         }
         buffer.writeStaticString("],\"timeout-ms\":")
-        // Give the controller slightly less time than the call has. So if the controller cannot complete the call in
-        // time, its response usually still arrives before the call's deadline.
+        // Send a timeout that ends slightly before this program's own deadline for the call. If the controller cannot
+        // complete the call in time, its response then usually still arrives before that deadline.
         let timeout = call.deadline - call.sent
         buffer.writeDecimal(max(max(timeout - .milliseconds(100), timeout * 0.5).wholeMilliseconds, 1))
         buffer.writeStaticString("}}")

@@ -25,8 +25,9 @@ final class LoadLoop {
         /// For a workload's timer, a number that the workload has chosen. For the other kinds, the index of the
         /// connection.
         var index: Int32
-        /// Lets the timer's owner recognize an outdated timer, because timers cannot be cancelled. The owner gives each
-        /// new timer a higher number, and ignores a timer that fires with an older number.
+        /// A number with which the code that set the timer recognizes an outdated timer, because timers cannot be
+        /// cancelled. That code gives each new timer a higher number, and ignores a timer that fires with an older
+        /// number.
         var generation: UInt32
 
         static func < (left: Timer, right: Timer) -> Bool { left.due < right.due }
@@ -138,8 +139,9 @@ final class LoadLoop {
             guard connection.calls.nextTimeout <= now else { return }
             let calls = connection.calls.removeTimedOut(now: now)
             for call in calls { self.fail(call, CallFailure(reason: "no answer in time"), now: now) }
-            // A working controller responds before the deadline of a call, even if it could not complete the call. So
-            // if nothing has arrived since the call was sent, the connection is broken.
+            // Drop the connection if no message has arrived on it since a timed-out call was sent. The connection must
+            // be broken then, because a working controller responds before a call's deadline, even if it could not
+            // complete the call.
             if calls.contains(where: { $0.sent > connection.lastMessageTime }) { return connection.drop(now: now) }
             self.scheduleTimeouts(of: connection)
             if !calls.isEmpty { self.workload?.callEnded(on: connection, now: now) }

@@ -26,8 +26,8 @@ enum LoadOperation: Int, Sendable, Hashable, CaseIterable {
 /// A call to a controller, with one or more operations.
 struct Call: Sendable {
     var operation: LoadOperation
-    /// The index of the lease (in `OpenWorkload`) or of the connection (otherwise) that the operation belongs to. If
-    /// the call has several operations, this is the index for the first one.
+    /// Identifies what the operation belongs to. In `OpenWorkload`, this is the index of a lease. Everywhere else, it
+    /// is the index of a connection. If the call has several operations, this is the index for the first operation.
     var owner: Int32
     /// If the call has several operations, the lease index of each one; see `owner`. For a single operation, the array
     /// is empty, which avoids a memory allocation.

@@ -104,8 +104,8 @@ extension [String: Int] {
 /// The counters of one event loop since its last report, or the sum of several reports.
 struct LoopReport: Sendable {
     private var operations = LoadOperation.allCases.map { _ in OperationCounts() }
-    /// The measurements for all kinds of operations together, such as the number of held leases. `at`, `classes` and
-    /// `processes` are not set.
+    /// The measurements that do not belong to one kind of operation, such as the number of held leases. The fields
+    /// `at`, `classes` and `processes` of this value are not set.
     var second = LoadResult.Second()
 
     subscript(operation: LoadOperation) -> OperationCounts {

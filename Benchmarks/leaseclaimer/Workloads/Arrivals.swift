@@ -63,9 +63,9 @@ struct Arrivals: Sendable {
     /// Removes the next call, and chooses the time of the call after it.
     mutating func removeFirst() {
         guard var time = self.next else { return }
-        // Draw the random time until the next call, as a multiple of the mean time between two calls. In this unit, the
-        // value does not depend on the rate. So if the rate changes before the call is due, the loop below converts the
-        // remainder with the new rate.
+        // Draw the random distance to the next call. The distance is measured in mean intervals between two calls, and
+        // not in seconds, so it does not depend on the rate. The loop below converts it to a time. If the rate changes
+        // before the call is due, the loop converts the rest of the distance with the new rate.
         var distance = -log(1 - self.random.nextUnit())
         while let phase = self.phases.first {
             let end = self.phaseStart + phase.duration

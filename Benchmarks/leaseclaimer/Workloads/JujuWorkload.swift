@@ -149,9 +149,9 @@ final class JujuWorkload: Workload {
             self.counted.endGap(at: now)
         case .extended:
             slot.safeUntil = slot.began + safeTime
-            // Count a renewal as failed if it was granted after the unit could no longer rely on its lease. But if
-            // `--renewtime` is so long that every renewal is late, do not count it, because the cluster is not the
-            // cause.
+            // Count a renewal as failed if it was granted too late, which means after the time until which the unit
+            // could rely on its lease. Do not count it if `--renewtime` is so long that every renewal is late, because
+            // the cluster is not the cause then.
             if let previousEnd, now > previousEnd, self.plan.renewTime < safeTime { self.counted.extendsFailed += 1 }
             self.counted.extendsGranted += 1
             self.counted.endGap(at: now)

@@ -259,8 +259,8 @@ final class OpenWorkload: Workload {
     private func extended(_ call: Call, _ index: Int32, _ answer: Answer, _ now: Instant) {
         switch answer.outcome {
         case .applied:
-            // Compute the granted duration. An overloaded cluster grants longer leases than requested, and recommends
-            // the next extension after half of the granted duration.
+            // Compute the granted duration, which an overloaded cluster makes longer than requested. The answer
+            // recommends the next extension after half of the granted duration, so multiply that time by two.
             let duration = max(self.plan.claimTime, (answer.nextRenewal ?? .zero) * 2)
             let safeUntil = call.sent + SafeTime.of(duration)
             guard self.held.granted(index, token: answer.token ?? 0, safeUntil: safeUntil) else { return }

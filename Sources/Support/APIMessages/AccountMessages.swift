@@ -10,7 +10,7 @@ package struct NewAccount: Codable, Sendable, Hashable {
     package var role: String
     /// The secret with which the new account logs in. If nil, the call only checks an account that already exists.
     package var token: String?
-    /// The names of the models that the account may use. The first one is its default model.
+    /// The names of the models (separate sets of leases) that the account may use. The first one is its default model.
     package var models: [String]?
 
     package init(name: String, role: String, token: String? = nil, models: [String]? = nil) {

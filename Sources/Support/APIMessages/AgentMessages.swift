@@ -1,5 +1,5 @@
-/// The methods that an agent serves on its control socket in addition to those of `EngineMethod`. The cluster's API
-/// does not offer them.
+/// The API methods that an agent (a process that runs workers and programs) serves on its control socket, in addition
+/// to those of `EngineMethod`. The cluster's API does not offer them.
 package enum AgentMethod: String, Sendable {
     /// Returns an `AgentStatus`.
     case health = "Health"

@@ -17,25 +17,25 @@ package struct FairQueue: Sendable {
 
     private struct Flow {
         var elements = Heap<Element>()
-        /// How much more cost the account may cause before the next account is served. While this is not positive, the
-        /// account is skipped, and gains `costPerTurn` each time.
+        /// The account's remaining credit in its current turn. `charge` subtracts the cost of each removed element from
+        /// it. If the credit is zero or negative, the queue skips the account and adds `costPerTurn` to the credit.
         var deficit: Int
     }
 
     private let costPerTurn: Int
     private var flows: [UInt64: Flow] = [:]
     private var newTurns = Deque<UInt64>()
-    /// The accounts that have already been served once, in the order of their next turn. An account without elements
-    /// stays here until that turn. Otherwise it could rejoin `newTurns` at once, and get ahead of the others again and
-    /// again.
+    /// The accounts that have already had a turn, in the order of their next turn. An account stays in this list until
+    /// its next turn even if it has no elements left. If it were removed earlier, its next element would put it into
+    /// `newTurns`, which is served first. The account could then overtake the others again and again.
     private var oldTurns = Deque<UInt64>()
     private var arrivals = 0
     package private(set) var count = 0
     /// The number of accounts that have elements in the queue.
     private var accountCount = 0
 
-    /// Creates an empty queue. `costPerTurn` is how much cost one account may cause before the next account is served,
-    /// in the unit that the caller uses for `charge`.
+    /// Creates an empty queue. In its turn, an account is served until the total cost of its removed elements reaches
+    /// `costPerTurn`. The caller chooses the unit of cost, and reports each element's cost with `charge`.
     package init(costPerTurn: Int) { self.costPerTurn = costPerTurn }
 
     package func count(of account: UInt64) -> Int { self.flows[account]?.elements.count ?? 0 }

@@ -145,8 +145,9 @@ package import NIOCore
     /// Appends a number with at most eight digits.
     @inline(__always)
     private mutating func writeDigits(of number: UInt64, withLeadingZeros: Bool) {
-        // Split the number into groups of four digits, then of two, and then of one, with the first group in the lowest
-        // bits. One multiplication and one shift divide all groups at once, by 100 and then by 10.
+        // Compute all eight digits in one integer. First split the number into two groups of four digits, then into
+        // four groups of two, and then into single digits. The leading group is always in the lowest bits. To divide
+        // all groups at once (by 100, and then by 10), multiply by a constant and shift.
         let fours = (number / 10_000) | (number % 10_000) << 32
         let hundreds = (fours &* 10_486) >> 20 & 0x0000_007f_0000_007f
         let twos = hundreds | (fours &- 100 &* hundreds) << 16

@@ -16,8 +16,9 @@ extension ServerBootstrap {
     }
 }
 
-/// Turns `autoRead` off for a moment after a failed accept. SwiftNIO's `AcceptBackoffHandler` is not enough: it delays
-/// only the next read, but the current read stays pending until a connection was accepted.
+/// Stops accepting connections for a moment after a failed accept, by turning `autoRead` off. SwiftNIO's
+/// `AcceptBackoffHandler` is not enough, because it delays only the next read request. The read request that has failed
+/// would stay active until a connection is accepted.
 private final class AcceptFailureHandler: ChannelInboundHandler {
     typealias InboundIn = any Channel
 

@@ -158,8 +158,9 @@ private final class ReportedMetrics: MetricsFactory {
         return self.state.withLock { state in
             if let metric = state.metrics[series] as? Metric { return metric }
             let metric = make()
-            // If the metric cannot be exposed, return it without storing it. This happens if its family has another
-            // kind, or if there are too many series.
+            // Do not store a metric that cannot be exported. The caller still gets it, but its values appear nowhere. A
+            // metric cannot be exported if its name is already used for another kind of metric, or if there are too
+            // many series.
             let hasOtherKind = state.families[name].map { $0.kind != kind } ?? false
             guard !hasOtherKind, state.metrics[series] == nil, state.metrics.count < self.seriesLimit else {
                 state.dropped += 1

@@ -10,8 +10,8 @@ package final class EventLoopQueue<Value: Sendable>: Sendable {
     private struct State: Sendable {
         var values: [Value] = []
         var isScheduled = false
-        /// Whether the delivery has been postponed: a sender on another event loop will schedule it after running its
-        /// own queued tasks.
+        /// Whether the delivery has been postponed to collect more values; see `expectingMore` of `append`. The event
+        /// loop that added a value schedules the delivery after it has run its own queued tasks.
         var isDeferred = false
         /// Receives the values on the event loop. `nil` after the queue was closed.
         var deliver: (@Sendable ([Value]) -> Void)?

@@ -109,7 +109,7 @@ package final class WebSocket: ChannelInboundHandler {
         guard let context = self.buffers.context, self.buffers.received.readableBytes > 0 else { return }
         let decoder = self.decoder ?? WebSocketFrameDecoder(maxFrameSize: self.messageBytes)
         do {
-            // The decoder passes a complete frame to `channelRead`.
+            // The decoder does not return the frame. When a frame is complete, the decoder passes it to `channelRead`.
             let state = try decoder.decode(context: context, buffer: &self.buffers.received)
             self.decoder = state == .needMoreData ? decoder : nil
         } catch {

@@ -27,10 +27,12 @@ final class AnonymousClients: Sendable {
         /// rate limit of its address.
         var unstarted: [Connection] { self.connections.filter { !$0.hasBegunHandshake } }
 
-        /// Removes and returns the connection to close when there are too many. This is normally the oldest one that
-        /// has not begun its TLS handshake. But if at most a quarter of the connections are in that state, it is the
-        /// oldest of all. Otherwise stalled handshakes could fill all slots, and each new connection would be closed
-        /// before it could begin its handshake.
+        /// Removes and returns the connection that the server should close when there are too many.
+        ///
+        /// This is normally the oldest connection that has not begun its TLS handshake. But if at least three quarters
+        /// of the connections have begun their handshake, it is the oldest connection of all. Without this exception,
+        /// stalled handshakes could fill all slots, and each new connection would be closed before it could begin its
+        /// handshake.
         mutating func removeLeastValuable() -> Connection {
             let hasEnough = self.connections.count { !$0.hasBegunHandshake } * 4 > self.connections.count
             return self.connections.remove(at: self.connections.firstIndex { hasEnough && !$0.hasBegunHandshake } ?? 0)

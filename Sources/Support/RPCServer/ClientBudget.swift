@@ -7,8 +7,8 @@ import Synchronization
 /// Work is measured in bytes. Requests and new connections count as a fixed number of bytes, in addition to their size.
 package final class ClientBudget: Sendable {
     static let requestBytes = 1 << 10
-    /// The number of bytes that a TLS handshake counts as. This also pays for the same number of bytes of the
-    /// connection's first requests.
+    /// The cost of a TLS handshake for the rate limit, in bytes. The first requests on the connection are then free,
+    /// until their cost reaches this same number of bytes.
     static let connectionBytes = 8 << 10
     /// Each read from a socket counts as at least this many bytes.
     static let readBytes = 256
@@ -50,8 +50,8 @@ package final class ClientBudget: Sendable {
         self.logins.add(1, ordering: .relaxed)
     }
 
-    /// The bytes that `refundLogin` has given back so far, converted to time at this budget's rate. A waiting client
-    /// can subtract any increase of this value from the delay that `charge` has returned.
+    /// The waiting time that refunds have saved so far: all bytes that `refundLogin` has given back, divided by this
+    /// budget's rate. If this value grows while a client waits, the client can shorten its wait by the increase.
     var refundedTime: Duration {
         .seconds(Self.connectionBytes) / self.bytesPerSecond * self.logins.load(ordering: .relaxed)
     }

@@ -28,13 +28,13 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     private(set) var hasUnreadBytes = false
     private let server: ServerContext
     private var context: ChannelHandlerContext?
-    /// The rate limits that apply until the client logs in: first that of its IP address, then the one that all
-    /// addresses share. Work is charged to the second only after waiting for the first, so a client that exceeds its
-    /// own limit cannot use up the shared one.
+    /// The two rate limits that apply until the client logs in. The first is for the client's IP address, and the
+    /// second is shared by all addresses. Work is charged to the shared limit only after the client has waited as long
+    /// as the limit of its address requires. So a client that exceeds its own limit cannot use up the shared one.
     private var budgets: [ClientBudget] = []
     private var pause: (timer: Scheduled<Void>, budget: ClientBudget, bytes: Int)?
-    /// The work that has not been charged to `budgets` yet, in bytes. It is negative at first, because the charge for
-    /// the TLS handshake also pays for the first requests.
+    /// The work that has not been charged to the rate limits in `budgets` yet, in bytes. The value is negative after
+    /// the TLS handshake was charged, because that charge includes an advance payment for the first requests.
     private var unpaidBytes = 0
     private var hasReceived = false
     private var delayed = Deque<ByteBuffer>()
@@ -140,8 +140,9 @@ final class ConnectionLimiter: ChannelDuplexHandler {
         self.wait(for: budget, delay, bytes: bytes, thenPay: budgets.dropFirst())
     }
 
-    /// Pauses the connection for `delay`, and then charges `bytes` to the budgets in `others`. Checks the remaining
-    /// delay every 100 ms, because each client that logs in gets a refund, which shortens the delay.
+    /// Pauses the connection for `delay`, which the rate limit `budget` requires. Then charges `bytes` to the rate
+    /// limits in `others`. The pause can end early, because `budget` gets a refund whenever one of its clients logs in.
+    /// So this method recomputes the remaining delay every 100 ms.
     private func wait(for budget: ClientBudget, _ delay: Duration, bytes: Int, thenPay others: ArraySlice<ClientBudget>)
     {
         guard let context = self.context else { return }
@@ -163,8 +164,8 @@ final class ConnectionLimiter: ChannelDuplexHandler {
         while let bytes = self.delayed.popFirst() { self.pass(bytes, context) }
         if hasBytes { context.fireChannelReadComplete() }
         context.fireUserInboundEventTriggered(Resumed())
-        // Send the read request through the whole pipeline, because another handler may have paused reading in the
-        // meantime.
+        // Resume reading through the channel and not through `context`, so that the read request passes all handlers.
+        // Another handler may have paused reading in the meantime, and must be able to hold the request back.
         if isReadPostponed { context.channel.read() }
     }
 

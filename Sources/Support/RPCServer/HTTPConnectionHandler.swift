@@ -84,8 +84,8 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
     private func connectionEnded() {
         guard let context = self.context.take() else { return }
         self.handler.take()?.connectionClosed()
-        // After an upgrade, other code removes the connection from the server: `RPCSession` for a WebSocket, and
-        // `upgrade` for all other protocols.
+        // Remove the connection from the server, unless it was upgraded. After an upgrade, `RPCSession` removes a
+        // WebSocket connection, and the method `upgrade` removes connections with any other protocol.
         if self.state != .upgraded { self.server.release(id: self.id, on: context.eventLoop) }
     }
 
@@ -181,7 +181,8 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
             makeResponse(context.eventLoop).hop(to: context.eventLoop).assumeIsolated().whenSuccess {
                 self.write($0, to: head, keepAlive: isReusable)
             }
-        // If there are too many connections, reject clients, but not controllers. Only controllers have certificates.
+        // If there are too many connections, reject clients that have not logged in yet. Still accept other
+        // controllers. They are recognized by their TLS certificate, because ordinary clients have none.
         case _ where self.server.loggedInCount >= limit && !self.limiter.isLoggedIn && certificate == nil:
             self.server.warn(
                 "connections",
@@ -364,8 +365,8 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
 
 extension HTTPConnectionHandler: ServerConnection {
     func checkTimeouts(now: NIODeadline) {
-        // Count the time limit from the start of the TLS handshake, if it has begun. So the time that the connection
-        // was paused by the rate limit does not count against the client.
+        // Count the time limit for the first request from the start of the TLS handshake, if that has begun. The rate
+        // limit can pause a connection before its handshake, and this pause must not count against the client.
         let firstDeadline = (self.limiter.handshakeStart ?? self.opened) + self.server.limits.firstRequestTimeout
         if now > self.deadline ?? firstDeadline { self.closeChannel() }
     }

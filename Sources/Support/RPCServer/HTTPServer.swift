@@ -88,8 +88,9 @@ package final class HTTPServer: Sendable {
             var address =
                 socket == nil
                 ? try await HostResolver.shared.addresses(of: host, on: group.any(), takesTurn: false).get().first : nil
-            // Debian resolves a machine's own name to 127.0.1.1, which other hosts cannot reach. They resolve the same
-            // name to a real address, so listen on all interfaces instead.
+            // If the host name resolves to 127.0.1.1, listen on all interfaces instead. Debian resolves a machine's own
+            // name to this loopback address, which other hosts cannot reach. Those hosts resolve the same name to one
+            // of the machine's real addresses.
             if address == "127.0.1.1", address != host { address = "0.0.0.0" }
             if address == "::", Self.hasIPv6 {
                 bootstrap = bootstrap.serverChannelOption(

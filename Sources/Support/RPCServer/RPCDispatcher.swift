@@ -101,8 +101,8 @@ final class RPCDispatcher: Sendable {
 
         func respond(_ result: Result<RPCResult, RPCFailure>) {
             var result = result
-            // Encode a value now, on the thread that answers the request. Encoding a long list later would block the
-            // event loop.
+            // Encode the result as JSON text now, on the thread that answers the request. If the event loop encoded it
+            // later, a long list would block the event loop.
             if case .success(.value(let value)) = result {
                 result = .success(.text(RPCResult.value(value.isNull ? [:] : value).text))
             }

@@ -22,8 +22,8 @@ package protocol RPCHandler: Sendable {
     /// block. Any thread may call `send`, exactly once.
     func respond(to request: HTTPRequest, _ send: @escaping @Sendable (HTTPResponse) -> Void)
 
-    /// Reports that the server is falling behind this client. Called before each request while the connection has had
-    /// unhandled requests for more than a second without a break.
+    /// Notifies the handler that this client sends requests faster than the server handles them. It is called before
+    /// each request once the connection has continuously had unhandled requests for more than a second.
     func requestWasDelayed()
 
     /// Called when the connection was closed, on the connection's event loop.

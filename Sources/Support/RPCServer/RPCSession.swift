@@ -81,8 +81,8 @@ final class RPCSession: ChannelDuplexHandler {
     private var isScanning = false
     /// Whether the received bytes may contain another message.
     private var hasInput = false
-    /// Since when the connection has had unhandled requests without a break, in the buffer or in the socket. Nil if it
-    /// has none.
+    /// The time since which the connection has continuously had unhandled requests, in the buffer or in the socket. Nil
+    /// if it has none.
     private var backlogStart: NIODeadline?
     /// Responses that have not been written to the socket yet, for example because the client has not read the earlier
     /// ones.
@@ -161,9 +161,10 @@ final class RPCSession: ChannelDuplexHandler {
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
-        // If nothing has arrived for 500 ms, assume that all earlier requests were handled. `backlogStart` can still be
-        // set then, because a read that fills the whole buffer is taken as a sign of more data, even if the socket is
-        // empty.
+        // Reset `backlogStart` (the time since which requests have been waiting) if nothing has arrived for 500 ms,
+        // because all earlier requests have presumably been handled by then. The value can still be set by mistake:
+        // after a read that fills the whole buffer, the session assumes that more data is waiting, even if the socket
+        // is empty.
         if !self.hasInput, NIODeadline.now() - self.lastReceived > .milliseconds(500) { self.backlogStart = nil }
         self.lastReceived = .now()
         self.isPingSent = false
@@ -338,8 +339,10 @@ final class RPCSession: ChannelDuplexHandler {
     private func checkMemory() {
         guard let channel = self.context?.channel else { return }
         var unsent: Int { (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0 }
-        // A parsed request needs several times the memory of its text, so count waits and scans eight times. Count
-        // ordinary requests only once, because the handler has its own limit for their parsed form.
+        // Estimate the memory for the requests. Multiply the size of waits (requests that wait for an event) and scans
+        // (requests with large responses) by eight, because a parsed request needs several times the memory of its
+        // text. Do not multiply the size of ordinary requests, because the handler has its own limit for their parsed
+        // form.
         var requests: Int { self.socket.bufferedBytes + self.ordinary.bytes + 8 * self.waitsAndScans.bytes }
         guard !self.limiter.setMemory(unsent + requests + self.responseBytes) else { return }
         self.server.warn(

@@ -81,8 +81,8 @@ final class SessionScheduler {
     }
 
     /// Calls `run` after `count` short timers in a row, so that the event loop can read its sockets first. An event
-    /// loop reads only when no task is ready. One timer is not enough, because it can expire during the tasks that the
-    /// requests have caused.
+    /// loop reads its sockets only when it has no task to run. A single timer could expire while the loop still runs
+    /// the tasks that earlier requests have queued, and `run` would then be called before any read.
     private func run(afterTimers count: Int) {
         guard count > 0 else { return self.run() }
         self.eventLoop.assumeIsolated().scheduleTask(in: .microseconds(10)) { self.run(afterTimers: count - 1) }

@@ -114,8 +114,9 @@ public final class LogSink: Sendable {
 
     func write(_ line: LogLine) {
         let size = max(line.metadata.values.reduce(line.message.utf8.count) { $0 + $1.utf8.count }, 1_024)
-        // An empty queue accepts a line of any size. So a line is dropped only while another line is queued, and the
-        // drop is reported after that line has been written.
+        // Drop the line if the queue is full, but always accept it if the queue is empty, whatever its size. This
+        // ensures that every drop is reported: the sink reports drops after it has written a line, and at least one
+        // line is still queued whenever another is dropped.
         let queuedBytes = line.output == nil ? self.queuedOwnBytes : self.queuedOutputBytes
         let fits = queuedBytes.withLock { bytes in
             guard bytes == 0 || bytes + size <= 8 << 20 else { return false }
@@ -178,8 +179,8 @@ public final class LogSink: Sendable {
     /// Returns whether all bytes were written.
     private func write(_ output: Console.Output, to stream: StandardStream) -> Bool {
         let all = self.console.bytes(of: output, for: stream)
-        // Write at most 4 KiB at a time to a pipe or a terminal. `finishOutput` counts the writes, so it can then tell
-        // a slow reader from a stalled one.
+        // Write at most 4 KiB at a time to a pipe or a terminal. `finishOutput` uses the number of completed writes to
+        // detect a stalled reader. With one large write, a reader that is only slow would also look stalled.
         let limit = all.count > 4_096 && lseek(stream.rawValue, 0, SEEK_CUR) < 0 ? 4_096 : all.count
         var bytes = all[...]
         while !bytes.isEmpty {

@@ -5,10 +5,12 @@
 /// When answers are late, the limit shrinks equally quickly. An answer is late if it takes clearly longer than the
 /// fastest recent answer. This is delay-based congestion control, as in LEDBAT (RFC 6817).
 package struct AdaptiveWindow: Sendable {
-    /// The shortest measured round trip is discarded after one or two periods of this length, because the network can
-    /// change. A period ends only after the limit has been at its minimum, when the server's queue is short. Otherwise
-    /// the next measurement would include queueing time that this client causes, and the queue would grow with each
-    /// period.
+    /// How long the fastest measured round trip stays valid. A measurement is discarded after one or two of these
+    /// periods, because the network can change.
+    ///
+    /// A period is prolonged until the request limit has been at its minimum at least once, because the server's queue
+    /// is short then. A measurement with a long queue would include waiting time that this client itself causes. The
+    /// client would accept that time as normal, and the queue would grow with each period.
     private static let period = Duration.seconds(5)
     /// How much longer than the fastest recent answer an answer may take before it counts as late and lowers the limit.
     private static let queueTime = Duration.milliseconds(40)

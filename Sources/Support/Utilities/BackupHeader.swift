@@ -2,7 +2,7 @@
 package struct BackupHeader: Sendable, Hashable {
     private static let start = "holdfast-backup 1"
 
-    /// The UUID of the first model of the cluster that was backed up.
+    /// The UUID of the first model of the cluster that was backed up. A model is a separate set of leases.
     package var model: String
     /// When the backup was made, in seconds since 1970.
     package var seconds: UInt64

@@ -11,7 +11,7 @@
 /// `StoredFormatTests` reads stored log entries and snapshots. When you change a format, keep the existing test data,
 /// and add data in the new version.
 package enum FormatVersion {
-    /// The version that this release writes for the lease operations in a Raft log entry.
+    /// The format version with which this release encodes the lease operations in a Raft log entry.
     package static let logEntry: UInt8 = 9
     /// The versions of Raft log entries that this release can read and apply; see `LeaseBatch.version`.
     package static let readableLogEntries: ClosedRange<UInt8> = 8...9
@@ -26,7 +26,7 @@ package enum FormatVersion {
     /// The version of the list of a cluster's controllers, which is stored in the Raft log and in each snapshot.
     package static let clusterConfiguration: UInt8 = 2
     /// The versions of the protocol between controllers that this release supports. Two controllers can communicate
-    /// only if they have a version in common. Version 5 has the same messages as version 4. By offering it, a
-    /// controller declares that it can apply Raft log entries of version 9.
+    /// only if they have a version in common. Protocol version 5 has the same messages as version 4. The only
+    /// difference is that a controller with protocol version 5 can also apply Raft log entries in format version 9.
     package static let peerProtocols: ClosedRange<UInt16> = 5...5
 }

@@ -83,10 +83,10 @@ extension HashIndex {
             }
             let mask = self.slots.count - 1
             self.slots.withUnsafeMutableBufferPointer { slots in
-                // A lookup begins at the slot that the hash selects (`preferred`), and ends at the first free slot. So
-                // the new free slot could hide later entries from lookups. Fill it with a later entry, and repeat this
-                // for the slot that this entry leaves. But never move an entry to before its preferred slot, because
-                // lookups begin there.
+                // Close the gap that the removed entry leaves. A lookup begins at the slot that the hash selects
+                // (`preferred`) and stops at the first free slot, so the gap could hide the entries after it. Move a
+                // later entry into the gap, and repeat this for the gap that the moved entry leaves. Never move an
+                // entry to a slot before its preferred slot, because lookups would not find it there.
                 var next = (free + 1) & mask
                 while slots[next] != 0 {
                     let preferred = Int(truncatingIfNeeded: slots[next] >> 32) & mask

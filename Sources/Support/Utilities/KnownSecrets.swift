@@ -67,8 +67,8 @@ private struct SecretFinder {
         let secrets = self.buckets.flatMap(\.self)
         var length = text.count
         func mayBegin(_ secret: [UInt8], at start: Int) -> Bool { zip(secret, text[start...]).allSatisfy(==) }
-        // Shorten the text until its end cannot be within a secret. One step is not enough, because cutting before one
-        // secret can cut through another secret that overlaps it.
+        // Shorten the prefix until it cannot end in the middle of a secret. This needs a loop, because secrets can
+        // overlap: a cut before one secret can fall into the middle of another.
         while let start = secrets.compactMap({ secret in
             (max(length - secret.count + 1, 0)..<length).first { mayBegin(secret, at: $0) }
         }).min() {

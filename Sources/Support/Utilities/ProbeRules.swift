@@ -46,8 +46,9 @@ package enum ProbeRules {
         }
     }
 
-    /// Repeats `attempt` at least once per `interval` until it returns a value. `longestPause` receives the time that
-    /// an attempt has taken, and returns the longest pause before the next one.
+    /// Repeats `attempt` until it returns a value. After each attempt, pauses for the time that `longestPause` returns
+    /// for the attempt's duration. The pause is shortened if necessary, so that an attempt begins at least once per
+    /// `interval`.
     private static func repeating<Result>(
         every interval: Duration,
         longestPause: (Duration) -> Duration,

@@ -18,7 +18,8 @@ package struct ProgramDeadlines: Codable, Hashable, Sendable {
     /// Calls `send` whenever one of the streams reports that its lease has changed, until the task is cancelled. `send`
     /// must read the program's current deadlines and pass them on.
     package static func follow(_ changes: [AsyncStream<Void>], send: @escaping @Sendable () -> Void) async {
-        // Without this lock, older deadlines could be sent after newer ones.
+        // This lock lets only one call of `send` run at a time. Without it, two concurrent calls could send older
+        // deadlines after newer ones.
         let lock = Locked(())
         await withDiscardingTaskGroup { group in
             for stream in changes { group.addTask { for await _ in stream { lock.withLock { _ in send() } } } }
@@ -26,7 +27,7 @@ package struct ProgramDeadlines: Codable, Hashable, Sendable {
     }
 }
 
-/// The name of the environment variable that lists the fencing tokens of all leases under which a program runs. If the
-/// program itself calls `lease run` for one of these leases, it would wait forever, so the variable is used to reject
-/// that call.
+/// The name of the environment variable that lists the fencing tokens of all leases under which a program runs. It is
+/// used to reject the call if the program itself calls `holdfast lease run` for one of these leases. Such a call would
+/// wait forever, because the lease is already held for the program.
 package let outerTokensVariable = "HOLDFAST_OUTER_TOKENS"

@@ -217,7 +217,8 @@ struct HoldingTests {
         let leases = FakeLeases()
         leases.put("db", "b")
         let release: @Sendable (RPCRequest) -> Bool = { request in
-            // The holder also calls `Wait`, to notice a forced revoke.
+            // Free the lease when the client waits for it while `b` holds it. Check the holder, because the client also
+            // calls `Wait` while it holds the lease itself, to notice a forced revoke.
             if request.method == "Wait", leases.holder(of: "db") == "b" { leases.put("db", nil) }
             return false
         }
@@ -276,7 +277,8 @@ struct HoldingTests {
         let new = try await FakeController.start(token: "new") { request, _ in .success(leases.answer(request)) }
         try await self.with(leases) { client, old in
             let held = try await client.hold(Self.claim, terms: Self.quick, waiting: nil)
-            // The old controller does not accept the new login token.
+            // Give the client a new login token that the old controller does not accept. The client must still extend
+            // its lease.
             try await client.update(.test([old.address], token: "new"))
             await Self.nextExtension(of: held)
             await old.stop()

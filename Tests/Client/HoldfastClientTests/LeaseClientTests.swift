@@ -281,7 +281,8 @@ struct LeaseClientTests {
             // Each client starts with a random controller, so repeat this until a client has tried `first`.
             repeat {
                 let client = try self.client([first.address, second.address])
-                // The first call can try `first` several times, if connecting to `second` is slow.
+                // Record how many requests `first` has received after each call. The test does not expect a fixed
+                // number, because the first call can try `first` several times if connecting to `second` is slow.
                 var counts: [Int] = []
                 for _ in 0..<2 {
                     let result = try await client.claim("db", holder: "a", for: .seconds(30), timeout: .long)

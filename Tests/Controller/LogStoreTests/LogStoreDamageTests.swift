@@ -142,7 +142,8 @@ import Testing
 
     @Test("a log without permissions is rejected")
     func permission() async {
-        // Root ignores permissions, so a child process runs this test as the user nobody.
+        // Run this test in a child process, which switches to the user `nobody` if it runs as root. Root could open the
+        // file despite its permissions.
         await #expect(processExitsWith: .success) {
             try #require(geteuid() != 0 || setuid(65_534) == 0)
             let log = try TemporaryLog()

@@ -91,8 +91,8 @@ import Testing
             var unsynced = Array(try #require(next.files["-wal"]).dropFirst(synced))
             if round % 2 == 0 { unsynced[Int.random(in: unsynced.indices, using: &random)] ^= 255 }
             image.files["-wal"]? += unsynced.prefix(Int.random(in: 0..<2 * unsynced.count, using: &random))
-            // After a power cut, the file that counts the transactions can be out of date, and the slot that was being
-            // written can be damaged.
+            // Simulate what a power cut can do to the `.count` file, which counts the log's transactions. The file can
+            // be out of date, and the slot of the file that was being written can be damaged.
             image.files[".count"] = self.images[Int.random(in: 0...number, using: &random)].files[".count"]
             image.files[".count"]?[round % 3 * 4_096 + 7] ^= 255
             let isComplete = [image.state, next.state].contains(try image.load())

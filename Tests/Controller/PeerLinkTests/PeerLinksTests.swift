@@ -106,13 +106,15 @@ private struct Inbox: Sendable {
         while links[1].isConnected(to: 1) { await Task.yield() }
         for text in ["old", "new"] { links[1].send(OutgoingMessage(Array(text.utf8), key: 1), on: .raft, to: 1) }
         #expect(!links[1].send(OutgoingMessage([1]), on: .leaseRequests, to: 1))
-        // A message is dropped if it arrives before its receiver is set, so connect only afterwards.
+        // Set the receiver (`inbox`) before connecting, because a message is dropped if it arrives before its receiver
+        // is set.
         let first = PeerLinks(controllers.identities[0], eventLoop: Self.eventLoop, logger: .silent)
         let inbox = Inbox(first, .raft)
         controllers.servers[0].acceptPeers { first.accept($0, from: $1) }
         first.connect()
         #expect(await inbox.next() == [Array("new".utf8)])
-        // While the first controller was closing, it may have accepted another connection for a moment.
+        // Allow more than one reconnect. While the first controller was closing, it may have accepted another
+        // connection for a moment.
         #expect(links[1].reconnects >= 1)
         await links[1].close()
         let second = controllers.links(1)

@@ -94,9 +94,9 @@ import Testing
             }
             entries.append(snapshots)
         }
-        // Each pair says after how many commands the node took its first and its second snapshot.
-        // `snapshotDelayPercent` delays only the first snapshot. The node takes the second when the commands since the
-        // first snapshot have reached the size of that snapshot.
+        // Each pair belongs to one value of `snapshotDelayPercent`, and has the numbers of commands after which the
+        // node took its first and its second snapshot. The setting delays only the first snapshot. The second follows
+        // when the total size of the newer commands reaches the size of the first snapshot.
         #expect(entries == [[100, 202], [120, 242], [160, 322]])
     }
 
@@ -304,7 +304,8 @@ import Testing
             cluster.handle(leader, .propose([1], tag: tag))
             cluster.settle()
         }
-        // The snapshot does not arrive. The peer receives a heartbeat instead, and rejects it.
+        // Replace each snapshot message with a heartbeat, so that the snapshot never arrives. The follower rejects this
+        // heartbeat.
         cluster.change = {
             guard case .installSnapshot(let install) = $0 else { return $0 }
             return .appendEntries(

@@ -141,8 +141,9 @@ import Testing
         #expect(try kept.step(.submit([.command("b")])).entries?.entries.map(\.term) == [5])
         #expect(try kept.persist().commitIndex == 3)
 
-        // Without the workaround, the restarted controller stays in term 4. If a crash had lost its last entry, a new
-        // entry could get the same index and term as the lost one, which Raft forbids.
+        // Without the workaround, the restarted controller leads in its old term 4 instead of starting a new term. This
+        // is unsafe: if a crash had lost its last log entry, a new entry could get the same index and term as the lost
+        // one, which Raft forbids.
         let broken = try self.restartedSoleVoter(.all.subtracting(.soleVoterTerm))
         #expect(broken.core.role == .leader)
         #expect(broken.core.startUpdate.termAndVote == nil)

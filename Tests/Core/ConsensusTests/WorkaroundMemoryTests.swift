@@ -28,7 +28,8 @@ import Testing
             // The node has received the same snapshot four times. It is still installing the first one, so it has
             // ignored the other three. It also ignores the next one, which comes from the leader of a newer term.
             try node.receive(.installSnapshot(.init(term: 3, snapshot: snapshot)), from: 3)
-            // A snapshot from the leader of an older term is not ignored. The node replies to it.
+            // Send a snapshot from the leader of an older term. Although the node is still installing a snapshot, it
+            // does not ignore this message, but replies to it.
             try node.receive(.installSnapshot(.init(term: 2, snapshot: snapshot)), from: 2)
             try node.persist()
         }

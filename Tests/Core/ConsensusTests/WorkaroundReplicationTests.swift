@@ -67,8 +67,9 @@ import Testing
         }
         let match = leader.core.lastIndex
         #expect(leader.core.matchIndex(of: ServerID(3)) == match)
-        // libraft ignores a late rejection of the last acknowledged entry as long as the follower keeps responding. So
-        // disconnect the follower first, to provoke the bug.
+        // Disconnect the follower for a while, to provoke a bug of libraft. The bug is in the handling of a late
+        // rejection of an entry that the follower has since acknowledged. While the follower keeps responding, libraft
+        // correctly ignores such a rejection.
         cluster.isolated = [ServerID(3)]
         try cluster.run(for: 300)
         try leader.step(.submit([.command("more")]), now: cluster.now)

@@ -52,7 +52,8 @@ final class Scenario {
             ) { _, _ in }
             self.outbox.add(AssessedCall(call, by: self.replica.state, appliedIndex: self.replica.index), now: self.now)
         case ("wait", _):
-            // The leader writes a log entry each second to advance global time.
+            // Apply an empty log entry for each second that passes, as a real leader does to advance global time (the
+            // clock by which leases expire).
             let end = self.milliseconds + UInt64(try #require(number))
             while self.milliseconds < end {
                 self.milliseconds = min(self.milliseconds + 1_000, end)

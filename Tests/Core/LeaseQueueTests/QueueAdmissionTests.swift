@@ -80,8 +80,9 @@ import Testing
     func estimatedWait() {
         var (queue, now) = self.measuredQueue()
         #expect(abs(queue.statistics.commitInterval - 0.05) < 0.001)
-        // Each batch reserves one place for claims. The other places were always filled by critical operations, and the
-        // queue expects this to continue. So it expects to propose only one claim in each batch.
+        // Enqueue claims until the queue rejects one. This happens early, because the queue expects to propose only one
+        // claim per batch: each batch reserves one place for claims, and in `measuredQueue` all other places were
+        // filled by critical operations.
         var accepted = 0
         while queue.enqueue(accepted, .test(.claim, deadline: self.late), now: now) { accepted += 1 }
         #expect(accepted == 8, "each account can queue a few claims")

@@ -75,9 +75,9 @@ import Testing
             "lowest buckets lost at first and then \(lowestBuckets), rejected \(settled.rejectedAtOnce)"
         )
         #expect(lowestBuckets[0] >= 28, "seed \(seed)")
-        // The extensions need three times the capacity. The leader doubles the lease durations, so it can then extend
-        // two thirds of the leases, which are 85 of the 128 buckets. The test is less strict: it only requires that no
-        // lease in the first 32 buckets is lost.
+        // The extensions need three times the leader's capacity. By doubling the lease durations, the leader can still
+        // extend two thirds of the leases. It divides the leases into 128 buckets, so it should keep those in the first
+        // 85 buckets. The test is less strict, and only requires that no lease in the first 32 buckets is lost.
         #expect(!settled.lostLeases.isEmpty && lowestBuckets[1] >= 32, "seed \(seed)")
         #expect(settled.throughput >= 0.85 * model.capacity, "seed \(seed)")
         #expect(start.failures(of: .critical) + settled.failures(of: .critical) == 0, "seed \(seed)")

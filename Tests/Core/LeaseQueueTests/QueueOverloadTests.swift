@@ -90,8 +90,8 @@ import Testing
         let highest = overload.map(\.admittedBuckets).max() ?? 128
         print("admitted buckets \(lowest)...\(highest)")
         #expect(overload.allSatisfy { !$0.sheddingChanged }, "seed \(seed)")
-        // The queue divides the leases into 128 buckets. The leader can commit the extensions of about 38 of them, so
-        // the number of buckets that the queue accepts must stay near 38.
+        // Under overload, the queue divides the leases into 128 buckets, and accepts extensions only for some buckets.
+        // The leader has the capacity for about 38 buckets, so the number of accepted buckets must stay near 38.
         #expect(lowest >= 24 && highest <= 56 && highest - lowest <= 24, "seed \(seed)")
         #expect(
             self.servedEachSecond(overload).allSatisfy { Double($0) >= 0.95 * ClusterModel.capacity },

@@ -37,8 +37,8 @@ import Testing
         var (table, random) = (DeduplicationTable(), SeededGenerator(seed: seed))
         var lastIntervals: [OperationID: UInt64] = [:]
         let ids = (0..<1_200).map { OperationID(high: $0 / 600, low: $0 % 600 &- 20) }
-        // The table measures time in intervals of 64 ms. With odd seeds, start so late that the lower 16 bits of the
-        // interval number wrap around during the test.
+        // With odd seeds, choose a late start time to test an overflow. The table counts time in intervals of 64 ms,
+        // and the lower 16 bits of this count then wrap around during the test.
         let start: UInt64 = seed.isMultiple(of: 2) ? 0 : 65_536 * 64 - 100_000
         for now in stride(from: start, to: start + 200_000, by: 2_000) {
             table.removeExpired(now: now)

@@ -2,8 +2,9 @@ import HoldfastLeases
 import Testing
 
 @Suite struct FrozenStateTests {
-    /// The number of leases at the start. They fit into one chunk of `LeaseState`, which has space for 2,048 leases.
-    /// The copy `frozen` shares this chunk with the original until the original changes one of these leases.
+    /// The number of leases at the start of the test. `LeaseState` stores leases in chunks of 2,048, so all of them are
+    /// in one chunk. A frozen copy of the state shares this chunk with the original state, until the original changes
+    /// one of these leases.
     private static let keys = 2_000
 
     @Test(

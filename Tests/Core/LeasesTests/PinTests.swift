@@ -90,8 +90,8 @@ import Testing
         #expect(scene.state.pins(key("db")).count == LeaseLimits.pinsPerKey)
     }
 
-    /// Returns a scene in which the holders y and z have queued for a pinned lease of x, and y has then received the
-    /// lease at time 0.
+    /// Returns a test state in which a pinned lease (one that does not expire) has just changed its holder. The holder
+    /// x had the lease, y and z queued for it, and y received it at time 0.
     private func grantToStandby(version: UInt8) throws -> Scene {
         var scene = Scene()
         scene.version = version

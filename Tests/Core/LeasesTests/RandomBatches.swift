@@ -68,7 +68,8 @@ struct RandomBatches {
             id: OperationID(high: self.random.chance(70) ? self.highID : self.random.next(), low: self.lastID),
             notAfter: at(notAfter),
             command: self.command(),
-            // Choose a fencing token that may be current. The state issues about one token for every five operations.
+            // Give some operations a fencing token that could be the lease's current one. The lease state issues about
+            // one token for every five operations, so estimate the token from the number of operations.
             token: self.random.chance(10) ? FencingToken(self.lastID / 5 + 1) : nil
         )
         self.sent.append(operation)

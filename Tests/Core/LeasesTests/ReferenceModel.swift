@@ -145,7 +145,8 @@ struct ReferenceModel {
         case .unpin(_, let entity):
             if let entity { self.pins[key]?.remove(entity) } else { self.pins[key] = nil }
             return .pinned(!self.pins[key, default: []].isEmpty)
-        // This reference implementation leaves out candidates and sessions, because the simulator checks them.
+        // This reference implementation does not support these commands. It leaves out candidates (clients that queue
+        // for a lease) and sessions, because the simulator checks them.
         case .candidate, .resolve, .changeAccount, .rotateToken, .changeModel: return .invalid("")
         }
     }

@@ -120,7 +120,8 @@ import Testing
         let count = LeaseLimits.expiriesPerBatch + 10
         self.claimMany(count, &scene)
         #expect(scene.tick(10_001).count == LeaseLimits.expiriesPerBatch)
-        // The newest leases end first.
+        // The first log entry has ended only the newest leases. `lease-0` is the oldest and has not been removed yet,
+        // but it must already count as free.
         #expect(scene.state.lease(key("lease-0")) == nil)
         #expect(scene.state.allLeases.map(\.0.name) == ["s1"])
         #expect(scene.state.nextExpiry == scene.state.globalTime)
@@ -148,7 +149,8 @@ import Testing
         let second = version()
         scene.revoke("c", by: nil)
         let third = version()
-        // A later session with the same name also gets a different version.
+        // Revoke the session and open a new one with the same name. Its version must differ from all versions of the
+        // old session.
         scene.apply(.revoke(key("s1", namespace: LeaseNamespace.session), holder: self.holder, force: false))
         _ = version()
         _ = self.claim(&scene, "a")

@@ -176,7 +176,8 @@ import Testing
             bytes += [0, 0, 0, 0, 0]  // No pins, no candidates, and no rejections of any priority.
             bytes.append(varint: UInt64(results.count))
             for result in results { bytes += result }
-            // Append an empty history, an empty table of accounts, the cursor base and the salt.
+            // Append the remaining parts of a snapshot, copied from the snapshot of an empty state. They are the
+            // history, the table of accounts, the base for watch cursors, and the salt.
             bytes += LeaseState().encodedSnapshot().dropFirst(15).dropLast(8)
             return Self.withChecksum(bytes)
         }

@@ -67,7 +67,8 @@ import Testing
         736572023030010000010161023131ef07000000000000000000adfa80abc52a2369
         """
 
-    /// A batch after which the state contains an unconfirmed grant and an account's old token.
+    /// A batch that creates two kinds of state for the snapshot: a grant to a queued holder that the holder has not
+    /// confirmed yet, and an account's old token that is kept after a rotation.
     private static let newBatch = LeaseBatch(
         clock: at(1_000),
         operations: zip(

@@ -3,7 +3,8 @@ import DependencyEngineTesting
 import ServiceLifecycle
 import Testing
 
-/// Runs the same code in each place where a declaration accepts the user's code.
+/// Runs the same test code in each kind of closure that a manifold can be declared with, for example as a worker, as a
+/// job or as a start function.
 @Suite(.timeLimit(.minutes(5))) struct FormTests {
     enum Place: CaseIterable {
         case worker, service, scope, job, startOfWorker, startOfService, startOfScope, computed
@@ -64,8 +65,8 @@ import Testing
             WorkerContext.current?.waits(for: "a flag", onPurpose: true)
             try await gracefulShutdown()
         }
-        // The time limit of `late` is the longer one. So when `late` has failed, the engine has handled all earlier
-        // timers.
+        // The manifold `late` never becomes ready, and has a longer time limit than the manifold under test. So once
+        // `late` has failed, the test can be sure that the engine has handled all earlier timers.
         let late = Manifold("late") { IdleWorker() }.readiness(.signalled(within: .seconds(60)))
         let limited = place == .computed ? manifold : manifold.readiness(.signalled(within: .seconds(1)))
         try await withManualEngine([limited, late]) { engine, clock in

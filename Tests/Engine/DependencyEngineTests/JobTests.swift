@@ -106,7 +106,7 @@ private final class Token: Sendable {
         let job = Manifold.job("job", needs: .a) { a in
             journal.append("work with \(a)")
             guard a == "a1" else { return }
-            // Without a call of `stop`, this wait ends only when the task is cancelled.
+            // Wait until the task is cancelled. Nothing stops this new signal, so only cancellation ends the wait.
             await StopSignal.standalone().signal.wait()
             journal.append("cancelled \(Task.isCancelled)")
             try Task.checkCancellation()

@@ -76,8 +76,9 @@ import Testing
             var world = try RandomWorld(seed: seed)
             try self.sendRandomRequests(to: &world, steps: 20)
             world.isHealed = true
-            // Do this twice. During the first round, workers that were started before `isHealed` was set can still
-            // fail. Their manifolds can then be parked.
+            // Reinstall and resume all manifolds twice. In the first round, workers that were started before `isHealed`
+            // was set can still fail, and the engine can then park their manifolds (stop restarting them). The second
+            // round resumes those.
             for _ in 1...2 {
                 try world.reinstall()
                 for id in world.machine.nodes.indices { world.send(.request(.resume, id)) }

@@ -9,7 +9,8 @@ private struct RandomGraph {
     struct Edge {
         let user: Int
         let provider: Int
-        /// Whether this is a `deferred` or `after` input.
+        /// Whether the input is declared as `deferred` or with `after`. A worker gets a handle for such an input, and
+        /// not the provider's value itself.
         let isHandle: Bool
     }
 
@@ -24,7 +25,8 @@ private struct RandomGraph {
         for index in 0..<size {
             var inputs: [InputEdge] = []
             for provider in (0..<size).shuffled(using: &random).prefix(.random(in: 0...2, using: &random)) {
-                // Only deferred inputs may form cycles.
+                // Choose the kind of input. If the provider does not have a smaller index, the input could form a
+                // cycle. It must then be deferred (kind 0), because only deferred inputs may form cycles.
                 let kind = provider < index ? Int.random(in: 0..<5, using: &random) : 0
                 inputs.append(
                     InputEdge(
@@ -89,12 +91,14 @@ private struct RandomGraph {
                 let end = try #require(graph.journal.lines.firstIndex(of: "end \(user)"))
                 #expect(graph.journal.lines[end...].contains("stop \(provider)"), "seed \(seed)")
             }
-            // A worker can start without an optional input, and then does not use it.
+            // Check the order only for inputs whose value the worker has really received. A worker can start without an
+            // optional input, and the order of their ends does not matter then.
             for edge in graph.edges
             where !edge.isHandle && graph.journal.count("\(edge.user) receives \(edge.provider)") > 0 {
                 try check(edge.user, endsBefore: edge.provider)
             }
-            // All members of a cycle must end after the manifolds outside the cycle that use one of the members.
+            // If a manifold outside a cycle uses a member of the cycle, it must end before every member of that cycle
+            // is asked to stop.
             for edge in graph.edges where !graph.providers(of: edge.provider).contains(edge.user) {
                 for member in graph.providers(of: edge.provider)
                 where graph.providers(of: member).contains(edge.provider) {

@@ -132,7 +132,8 @@ import Testing
     func runsAgain() async throws {
         let gate = Gate()
         let database = Manifold("database") {
-            // Only the second start waits for the test.
+            // On its second start, this worker becomes ready only when the test opens `gate`. On other starts, it is
+            // ready at once.
             ClosureWorker { context in
                 if context.generation == 2 { await gate.pass() }
                 context.ready()
@@ -155,7 +156,8 @@ import Testing
 
     // MARK: The search for an obstacle
 
-    /// Returns the name of the manifold that prevents `name` from becoming ready by itself.
+    /// Returns the name of the manifold that blocks `name`, so that `name` cannot become ready without outside help.
+    /// Returns nil if there is no such manifold.
     private func obstacle(to name: String, in rig: MachineRig) -> String? {
         rig.machine.obstacle(to: rig.id(name)).map { rig.machine.nodes[$0].name }
     }

@@ -142,8 +142,8 @@ import Testing
                 try await engine.park("north")
                 #expect(try await engine.why("north/b").reason.hasSuffix("waits for a request to end"))
                 #expect(try await engine.why("north/a").reason == "parked on request; waits for north/b to end")
-                // The tenant is stopping. Code inside `withValue` can still get the values that this call keeps alive,
-                // but a call from another task fails.
+                // The workers under the prefix `north` are stopping. A `withValue` call that is nested in the outer one
+                // still gets the values that the outer call keeps alive. A call from another task fails.
                 #expect(try await engine.withValue(of: .a.under("north")) { $0 } == "north")
                 let next = Task.detached { try await engine.withValue(of: .b.under("north")) { $0 } }
                 await #expect(throws: EngineError.self) { try await next.value }

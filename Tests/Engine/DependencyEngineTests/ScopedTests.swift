@@ -84,7 +84,8 @@ import Testing
         try await withEngine([scope.stopping(cancelled: .seconds(60))]) { engine in
             await journal.wait(for: "opens")
             try await engine.park("a")
-            // The engine starts `b` only after it has cancelled the start of `a`.
+            // Install `b` and wait for it, to be sure that the engine has cancelled the start of `a`. The engine starts
+            // `b` only after that.
             try await engine.install([.constant(.b, "b")])
             try await engine.ready(.b)
             condition.open()

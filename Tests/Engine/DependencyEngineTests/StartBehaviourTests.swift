@@ -42,7 +42,8 @@ private struct Undeclared: Input {
             },
             Manifold("user", needs: worker) { worker in
                 journal.append("given \(ObjectIdentifier(worker))")
-                // Keep the worker in memory, so that no other worker gets the same address.
+                // Capture `worker` to keep it in memory. The test compares workers by their addresses, and a new worker
+                // could reuse the address of a deallocated one.
                 return Recording(name: "user", journal: journal) { _ in _ = worker }
             },
         ]

@@ -45,7 +45,8 @@ import Testing
                 }
             }
         }
-        // The fake that replaces `y/a` must remain a member of the original's group.
+        // Replace the manifold `y/a` with a fake value. The fake must be a member of the same resource group as the
+        // manifold that it replaces.
         let value = try await withEngine(graph.replacing(.a.under("y"), with: "z"), clock: ManualClock()) {
             try await $0.value(of: .c)
         }

@@ -40,7 +40,8 @@ import Testing
             return 8
         }
         #expect(result == nil)
-        // A loop must end even if the next piece of work is available immediately.
+        // Once the worker must stop, `untilDraining` returns nil even if its closure could return a value immediately.
+        // A worker that calls it in a loop would otherwise never end.
         #expect(try await context.untilDraining { 9 } == nil)
     }
 

@@ -9,7 +9,8 @@ import Logging
         var description: String { "refused" }
     }
 
-    /// More than the number of threads that Swift uses for tasks.
+    /// A count that is larger than the number of threads that Swift uses for tasks, so that this many workers can block
+    /// all of those threads.
     private static let count = 2 * ProcessInfo.processInfo.activeProcessorCount
 
     static func main() async throws {
@@ -21,7 +22,8 @@ import Logging
             ClosureWorker { context in await context.stop.wait() }
         }
         try await engine.install(manifolds + [everything])
-        // `main` itself could use the main thread, which is free even if all of Swift's threads for tasks are blocked.
+        // Run the engine in a detached task, so that it is called on one of Swift's threads for tasks. `main` itself
+        // could run on the main thread, which stays free even if all those threads are blocked.
         try await Task.detached {
             if CommandLine.arguments.last == "blocked-caller" {
                 try await engine.run()

@@ -1,6 +1,7 @@
 import Glibc
 
-// The Swift side of Tests/Faults/holder_programs.py, which describes the files and the variables.
+// The settings of a fault test, which come from environment variables. Tests/Faults/holder_programs.py describes these
+// variables, and the files through which the test controls this program.
 
 enum Scenario {
     static let seconds = Int(Self.variable("LEASE_SECONDS")) ?? 15

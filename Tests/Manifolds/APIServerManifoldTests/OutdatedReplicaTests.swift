@@ -11,7 +11,8 @@ import Testing
 /// A controller rejects some claims based on its own copy (replica) of the lease state. Tests these checks when that
 /// copy is out of date.
 @Suite(.timeLimit(.minutes(5))) struct OutdatedReplicaTests {
-    /// A claim that the outdated replica would refuse, and that the current one permits.
+    /// The reasons for which a controller with an outdated copy of the lease state would refuse a claim that the
+    /// current state permits.
     enum Refusal: CaseIterable {
         case timeLimit, quota, handOver, session
 

@@ -36,8 +36,8 @@ import Testing
     @Test("global time advances when the next lease expires")
     func atExpiry() async throws {
         self.raft.apply([operation(claim("db", for: 2_000))], clock: 10_000)
-        // The lease expires 300 ms after this entry, but the worker waits for 302 ms. One millisecond is added because
-        // the lease is still held in its last millisecond, and one because global time may be rounded down.
+        // After this entry, the lease has 300 ms left. The worker waits for 302 ms. It adds 1 ms because the lease is
+        // still held in its last millisecond, and 1 ms because global time may be rounded down.
         self.raft.apply(clock: 11_700)
         let worker = self.started()
         try await eventually { self.raft.ticks == 1 }

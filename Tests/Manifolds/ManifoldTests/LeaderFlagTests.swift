@@ -15,8 +15,9 @@ import Testing
         #expect(!worker.isReady)
         raft.lead(by: 2, term: 4)
         raft.lead(by: 1, term: 5, isServing: false)
-        // The worker reads the statuses in order. If it had become ready because of an earlier status, the flag would
-        // contain an earlier term than 6.
+        // Make this controller the serving leader in term 6. The check of the flag's term below also proves that the
+        // two earlier statuses did not make the worker ready: the worker reads statuses in order, so the flag would
+        // then contain term 4 or 5.
         raft.lead(by: 1, term: 6)
         try await eventually { worker.isReady }
         #expect(flag.flag.term == 6)

@@ -81,12 +81,12 @@ import Testing
     @Test("guarantee 3: a claim that may already have been applied is forwarded, not answered from the replica")
     func retried() async throws {
         let test = try await self.withHeldLease()
-        // The client has chosen the `notAfter` of this claim. So this may be a retry, and the first attempt may have
-        // been applied.
+        // This claim must be forwarded to the leader, because it has a deadline (`notAfter`) that the client has
+        // chosen. Such a claim may be a retry, and its first attempt may have been applied.
         test.performing(claim("db", by: "b"), id: 1, notAfter: 50_000)
         #expect(test.transport.count == 1)
-        // The replicated state contains a result for the claim with the id 2, so this claim was applied earlier. Since
-        // then, the lease has got another holder.
+        // Apply the claim with the id 2, and then give the lease to another holder. A retry of that claim must still be
+        // forwarded to the leader, because the replicated state shows that the claim was applied.
         test.raft.apply([
             operation(claim("other", by: "b"), id: 2),
             operation(.revoke(key("other"), holder: "b", force: false), id: 7),

@@ -126,7 +126,7 @@ import Testing
         test.raft.apply([operation(.revoke(key("db"), holder: "a", force: false), id: 4)])
         try await eventually { ends.all == [true] }
         #expect(ends.numbers == [0] && test.manager.waiters.count == 1)
-        // This waiter begins to wait when the holder already has the lease.
+        // This waiter waits until the lease is free or held by `b`. It begins to wait when `b` already has the lease.
         self.wait(test, 2, orHeldBy: "b", ends)
         test.transport.submitted[0].submission.reply(.applied(nil, index: 2))
         #expect(ends.numbers == [0, 2])
@@ -154,8 +154,8 @@ import Testing
     @Test("a wait ends if the lease ended without an event, after the leader has confirmed it")
     func lostWakeUp() async throws {
         let test = try await self.withHeldLease()
-        // The lease expires, but the lease manager receives no event. When the wait begins, the replica shows the lease
-        // as free. So the lease manager asks the leader.
+        // Let the lease expire without sending an event to the lease manager. When the wait begins, the manager's local
+        // copy of the state shows the lease as free, so the manager asks the leader to confirm this.
         test.raft.apply(clock: 40_001, sendsEvents: false)
         let ends = self.wait(test)
         #expect(test.transport.count == 1 && ends.all.isEmpty)

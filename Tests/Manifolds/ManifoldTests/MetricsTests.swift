@@ -25,8 +25,8 @@ import Testing
         let documented = try Self.documented
         #expect(Set(documented).count == documented.count, "a metric is listed twice")
         let text = String(decoding: Exposition.text(of: self.sources.families), as: UTF8.self)
-        // These metrics are not in `sources`, because the engine and the metrics registry create them. The next test
-        // checks them.
+        // Leave out the metrics that the engine and the metrics registry create, because they are not in `sources`. The
+        // next test checks them.
         let bridged = documented.filter { $0.hasPrefix("holdfast_engine_") || $0.contains("metrics_dropped") }
         #expect(try ScrapedMetrics(text).queryNames == Set(documented).subtracting(bridged))
     }
@@ -53,7 +53,8 @@ import Testing
         let bridged = try Self.documented.filter {
             $0.hasPrefix("holdfast_engine_") || $0.contains("metrics_dropped")
         }
-        // The registry adds this metric to every page. It does not belong to the engine.
+        // Ignore `holdfast_metrics_cut_series`. It does not belong to the engine, because the registry adds it to every
+        // page of metrics.
         #expect(reported.subtracting(["holdfast_metrics_cut_series"]) == Set(bridged))
     }
 

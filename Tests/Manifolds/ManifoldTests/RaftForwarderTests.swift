@@ -86,7 +86,8 @@ import Testing
         self.request([claim("a")], id: 1)
         self.request([], id: 1)
         self.request([], id: 2)
-        // Request 1 is still pending, so the query about it gets no response. The first response is for request 2.
+        // A request without operations asks whether the earlier request with the same id is still pending. Request 1 is
+        // still pending, so the question about it gets no response. The first response is therefore for request 2.
         #expect(try await self.response() == LeaseResponse(id: 2, outcomes: []))
         self.operations.submissions[0].reply(.applied(granted, index: 5))
         #expect(try await self.response().outcomes.count == 1)

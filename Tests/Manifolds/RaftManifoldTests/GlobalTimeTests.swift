@@ -53,14 +53,15 @@ import Testing
             let output = LeaseMachine.Output(events: events, timeBefore: old, timeAfter: replica.globalTime)
             meter.applied(output, after: commit, now: now)
             #expect(replica.globalTime == clock, "seed \(seed)")
-            // `clock` is the global time. It was 0 when the simulated time `now` was 100 s, and it never runs faster.
+            // Global time (`clock`) must never run faster than the simulated time. It was 0 when the simulated time was
+            // 100 s.
             #expect(clock.milliseconds <= UInt64((proposedAt - .seconds(100)).wholeMilliseconds), "seed \(seed)")
             if freedAt == nil, replica.read({ $0.lease(key) == nil }) { freedAt = now }
         }
         let lag = meter.statistics(Self.status, replica, now: now).worstClockLagSeconds
-        // The lag is how far global time was behind the clock. The global time of an entry is the time at which it was
-        // proposed. It stays the same until the next entry is applied, so the lag is at most two commits of 20 ms.
-        // Another 2 ms are for rounding.
+        // `lag` is the most that global time was behind the leader's clock. An entry carries the time at which it was
+        // proposed, and is applied up to 20 ms later. Global time then keeps this value until the next entry is
+        // applied, up to 20 ms after that. So the lag is at most 40 ms, plus 2 ms for rounding.
         #expect(lag <= 2 * 0.020 + 0.002, "seed \(seed)")
         guard let freedAt else {
             Issue.record("seed \(seed): the lease never ended")

@@ -44,8 +44,8 @@ import Testing
             return
         }
         #expect(rejection.reason == .notLeader)
-        // The leader may have changed in the meantime. So only check that the id and the address are those of the same
-        // controller.
+        // The rejection names the current leader, which may have changed in the meantime. So only check that the id and
+        // the address in the rejection belong to the same controller.
         let named = try #require(rejection.leader)
         #expect(named.address == cluster.controllers.first { $0.id == named.id }?.server.address)
         try await cluster.close()
@@ -141,7 +141,7 @@ import Testing
         _ = try await cluster.claim("x")
         let term = try await cluster.leader().raft.status.term
         await withTaskGroup(of: Void.self) { group in
-            // Block all threads of the pool for longer than any election timeout.
+            // Block all threads of Swift's cooperative thread pool for longer than any election timeout.
             for _ in 0..<sysconf(CInt(_SC_NPROCESSORS_ONLN)) { group.addTask { usleep(2_500_000) } }
         }
         for controller in cluster.controllers { #expect(controller.raft.status.term == term) }

@@ -16,8 +16,8 @@ import Testing
         let bench = try await ShellBench()
         await bench.store.waitForSave()
         let drained = try await bench.onLoop { shell in
-            // This failed write stops the node. But the shell reports that only after the pending save has ended, and
-            // `store.fail()` ends it below.
+            // Report a failed write, which halts the Raft node. The shell reports the halt only after the pending save
+            // of the term and vote has ended. `store.fail()` below ends that save.
             shell.handle(.writeFailed("the first failure"))
             return shell.drain()
         }
@@ -227,7 +227,8 @@ private final class HangingStore: LogStore {
 
     func saveTermAndVote(_ term: Term, _ votedFor: ServerID?) throws {
         self.saving.yield()
-        // Check for `release` and `fail` in turn, because `ConditionLock` can wait for only one value.
+        // Wait until the test calls `release` or `fail`. Check for the two alternately, because `ConditionLock` can
+        // wait for only one value at a time.
         while true {
             if self.phase.lock(whenValue: Phase.released.rawValue, timeoutSeconds: 0.005) {
                 self.phase.unlock()

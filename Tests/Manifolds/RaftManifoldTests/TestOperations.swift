@@ -5,7 +5,7 @@ import HoldfastUtilities
 import NIOCore
 import NIOPosix
 
-/// An operation hub that accepts any number of operations.
+/// An `OperationHub` (the queue through which lease operations reach Raft) that accepts any number of operations.
 final class TestOperations: OperationHub {
     private struct State {
         var queue: [Submission] = []

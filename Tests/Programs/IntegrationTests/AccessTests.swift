@@ -204,7 +204,8 @@ import Testing
                     "exec \(Self.tools)/juju-\($0)/bin/python \(Project.root.path)/Tests/Programs/JujuClient/client.py \($0)"
                 )
             }
-            // At each step, the client programs create a file, and wait until the test removes it.
+            // Waits until all client programs have reached the step `name`, and then calls `change`. At each step, a
+            // client program creates a file, and continues only when the test has removed that file.
             func step(_ name: String, _ change: () async throws -> Void) async throws {
                 try await eventually("the clients reach the step \(name)") {
                     let areRunning = clients.allSatisfy(\.isRunning)

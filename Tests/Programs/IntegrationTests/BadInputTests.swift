@@ -73,7 +73,8 @@ import Testing
         try writePrivate(invalid.privateKey, to: files.privateKey)
         try cluster.start(1)
         try await eventually { cluster.log(1).contains("check the clock") }
-        // Park the worker, so that it does not read the files while they are replaced.
+        // Park (stop) the worker `identity`, so that it does not read the certificate files while the test replaces
+        // them.
         let socket = cluster.dataDirectory(1) + "/engine.socket"
         try await eventually {
             try await cluster.holdfast("engine", "park", "identity", "--socket", socket).status == 0

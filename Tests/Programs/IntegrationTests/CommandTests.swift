@@ -71,8 +71,8 @@ import Testing
             "test $HOLDFAST_TOKEN -gt 1700000000000000 && echo token; exit 7"
         )
         #expect(result.status == 7)
-        // The command prints "token" if its fencing token is large. That must be so, because a new cluster's tokens
-        // start at the number of microseconds since 1970.
+        // The command prints "token" only if its fencing token is very large. This is expected, because a new cluster's
+        // tokens start at the number of microseconds since 1970.
         #expect(result.output == "token\n")
         #expect(try await cluster.holdfast("lease", "check", "db").output.contains("free"))
         let missing = try await cluster.holdfast("lease", "run", "db", "--holder", "a", "--", "no-such-command")

@@ -64,7 +64,8 @@ enum Container {
         }
         """#
 
-    /// Runs a script that can use `functions`, and expects that each command succeeds.
+    /// Runs a shell script, and expects that each of its commands succeeds. The script can call the shell functions
+    /// that are defined in `functions`.
     static func run(
         _ script: String,
         with programs: [String] = [],

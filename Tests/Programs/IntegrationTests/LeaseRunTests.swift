@@ -8,7 +8,7 @@ import Testing
 @Suite(.serialized, .timeLimit(.minutes(5))) struct LeaseRunTests {
     /// The start of a `lease run` command. Its lease lasts an hour, so it never expires during a test.
     private let run = "holdfast lease run db --holder a --for 1h --status-file status"
-    /// Starts a daemon that ignores SIGTERM, and a second process.
+    /// A shell command that starts two processes: a daemon that ignores SIGTERM, and an ordinary process.
     private let daemon = #"sh -c '(trap "" TERM; setsid -f work daemon); echo $PPID >guard; work main'"#
 
     private func exists(_ process: pid_t) -> Bool { kill(process, 0) == 0 }

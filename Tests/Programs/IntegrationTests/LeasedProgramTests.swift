@@ -81,8 +81,8 @@ import Testing
             let (client, directory, leadership) = (
                 shell.client, shell.cluster.directory, Resource<HeldLease>("leadership")
             )
-            // The program takes more than half of the grace period to stop. A Swift worker would be cancelled by then,
-            // but a program must get the full period.
+            // This program needs 2.7 s to stop, which is more than half of its grace period of 4.5 s. The engine would
+            // cancel a Swift worker after half of the period, but an external program must get all of it.
             let script = "trap 'sleep 2.7; touch stopped; exit' TERM; ./work $HOLDFAST_TOKEN & wait"
             let engine = try await Engine {
                 Manifold.leadership(leadership) {
@@ -136,8 +136,8 @@ import Testing
         try await Shell.with { shell in
             try shell.addProgram("app", "exec ./work started")
             let healthy = try await shell.client.hold("db")
-            // Record an earlier failure of this holder, as a lease in the namespace `failures`. `lease run` ignores
-            // `--priority` until that record expires, after ten seconds.
+            // Simulate that the holder `preferred` has recently failed. Such a failure is recorded as a lease in the
+            // namespace `failures`. `lease run` ignores `--priority` until this record expires after ten seconds.
             try await shell.expect(
                 "holdfast lease claim preferred:lease:db --namespace failures --holder preferred --value 1 --for 10s"
             )

@@ -22,7 +22,8 @@ extension TestCluster {
         try await run(program("holdfastd"), arguments).status
     }
 
-    /// Starts an empty controller in the folder `id`, with the secret of the running controller `member`.
+    /// Starts a controller that has no data yet, in a folder named after `id`. It gets the cluster's secret from the
+    /// running controller `member`.
     fileprivate func startEmpty(
         _ id: UInt64,
         at entry: ClusterController,
@@ -234,7 +235,8 @@ extension TestCluster {
             }
             try await cluster.remove(5)
             #expect((1...5).contains { cluster.log($0).contains("user-admin from 127.0.0.1 requested to remove") })
-            // This controller learns of its removal only when it tries to connect.
+            // Remove controller 1 while it is stopped. It then finds out about its removal only when it starts again
+            // and tries to connect to the others.
             _ = try await cluster.terminate(1)
             try await cluster.succeed("cluster", "remove", "1")
             try cluster.start(1)
@@ -438,7 +440,7 @@ extension TestCluster {
         let cluster = try TestCluster(start: false)
         try await cluster.bootstrapAgain(with: previous)
         for id in 1...3 as ClosedRange<UInt64> {
-            // With frequent snapshots, each release must also read the snapshots of the other one.
+            // Take snapshots often, so that the old and the new release must also read each other's snapshots.
             try cluster.configure(
                 id,
                 ["raft": ["heartbeat-ms": 150, "election-timeout-ms": 1_500, "snapshot-threshold": 100]]
@@ -448,7 +450,8 @@ extension TestCluster {
         try await cluster.whileHolding {
             func restart(_ ids: ClosedRange<UInt64>, with executable: URL) async throws {
                 for id in ids {
-                    // Unlike a stop, a crash leaves the log's WAL for the other release to read.
+                    // Kill controller 2 instead of stopping it. Unlike a clean stop, a crash leaves SQLite's
+                    // write-ahead log on disk, so the test also checks that the other release can read that file.
                     if id == 2 { try await cluster.kill9(id) } else { #expect(try await cluster.terminate(id) == 0) }
                     try cluster.start(id, executable: executable)
                     try await cluster.waitForVoters([1, 2, 3])
@@ -459,7 +462,8 @@ extension TestCluster {
             try await cluster.succeed("lease", "pin", "pinned")
             try await cluster.succeed("lease", "claim", "pinned", "--holder", "gone", "--for", "2s")
 
-            // Rotate at the only upgraded controller, so that a leader of the previous release must apply the rotation.
+            // Upgrade only controller 1, and send it a request to replace (rotate) an account's token. The leader still
+            // runs the previous release, and must be able to apply this change.
             try await restart(1...1, with: program("holdfastd"))
             var first = try ClientConfiguration.load(path: cluster.clientFile)
             first.controllers = [cluster.controllers[0].address]
@@ -506,8 +510,8 @@ extension TestCluster {
             try cluster.start(id)
             try await cluster.waitForVoters([1, 2, 3])
         }
-        // Until a restarted controller has applied its log, it forwards the claim, and the leader rejects the claim
-        // with an error about overload.
+        // Retry until the error names the limit. A restarted controller can name the limit only after it has applied
+        // its log. Until then, it forwards the claim to the leader, which rejects it with an error about overload.
         try await eventually("the refusal names the limit") {
             let result = try await cluster.holdfast("lease", "claim", "more")
             #expect(result.status == 4, "\(result.output)\(result.errors)")

@@ -79,7 +79,8 @@ import Testing
                 try await services.leases.withLease("db", holder: "a", for: .seconds(2), waiting: nil) { _ in
                     // An operator revokes the lease.
                     cluster.send(.revoke(RevokeRequest("db", force: true)), timeout: .seconds(60)) { _ in }
-                    // This returns when the task is cancelled.
+                    // Wait until the task is cancelled. Nothing stops this new signal, so only cancellation ends the
+                    // wait.
                     await StopSignal.standalone().signal.wait()
                 }
             }
@@ -111,8 +112,8 @@ import Testing
             var received = lists.makeAsyncIterator()
             #expect(await received.next() == [])
             try await services.leases.withLease("shard-1", holder: "a", for: .seconds(600), waiting: nil) { _ in }
-            // The lease may be free again before the watch reads the list, so a list with the lease may never arrive.
-            // Only wait for the final, empty list.
+            // Wait until the watch reports an empty list of leases. Do not expect a list with `shard-1` first, because
+            // the lease may already have been free again when the watch read the list.
             while let names = await received.next(), !names.isEmpty {}
             watching.cancel()
             await #expect(throws: CancellationError.self) { try await watching.value }

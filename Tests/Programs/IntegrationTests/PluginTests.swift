@@ -33,7 +33,8 @@ import Testing
         try await eventually("the worker of the plugin is ready again") {
             try await Self.state("lease-count", client) == "ready"
         }
-        // The worker of the plugin runs only on the leader, so it needs `leader-flag`, a worker of the agent.
+        // Restart the agent's worker `leader-flag`, and check that the plugin's worker restarts too. The plugin's
+        // worker depends on `leader-flag`, because it runs only on the leader.
         let starts = try await client.startCount(of: "lease-count")
         _ = try await client.engine("Bounce", "leader-flag")
         try await eventually("the worker of the plugin has restarted with its input") {
@@ -208,8 +209,8 @@ struct PluginWorkshop {
 
     /// Builds a plugin that contains its own copy of the engine. The agent must reject such a plugin.
     func buildWithOwnEngine(named name: String) async throws {
-        // The build folder can still contain object files of deleted source files. So read the list of those that were
-        // linked into `holdfastd`.
+        // Find the engine's object files in the list of files that were linked into `holdfastd`. Do not search the
+        // build folder, because it can still contain object files of deleted source files.
         let list = try String(contentsOfFile: "\(Self.build)/holdfastd.product/Objects.LinkFileList", encoding: .utf8)
         let objects = list.split(separator: "\n").filter { $0.contains("/DependencyEngine.build/") }
         try #require(!objects.isEmpty)

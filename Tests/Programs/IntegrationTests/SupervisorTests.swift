@@ -17,7 +17,7 @@ import Testing
         )
     }
 
-    /// `make test ONLY=debian` repeats these with newer versions of systemd.
+    /// `make test ONLY=debian` repeats these test cases with newer versions of systemd.
     @Test("the units behave as their scripts describe", arguments: ["units", "private-pids", "controllers"])
     func units(name: String) async throws { try await self.script(name: name) }
 }

@@ -198,8 +198,8 @@ import Testing
                 "--save",
                 file
             )
-            // The client of the other model logs in as the administrator, so that it may use the same holder names as
-            // the first client.
+            // The client for the model `blue` logs in as the administrator. This allows it to use the same holder names
+            // as the client for the model `red`.
             var other = try ClientConfiguration.load(path: cluster.clientFile)
             other.model = "blue"
             let (red, blue) = try (LeaseClient(.load(path: file)), LeaseClient(other))

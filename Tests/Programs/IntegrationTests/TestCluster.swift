@@ -75,7 +75,8 @@ final class TestCluster {
 
     /// Configures longer timeouts than by default, so that a busy machine does not cause elections.
     func useLongTimeouts(_ id: UInt64) throws {
-        // Benchmarks use release builds, and must measure the default settings.
+        // Keep the default timeouts if `HOLDFAST_PROGRAMS` is set. Benchmarks use this variable to select release
+        // builds, and they must measure the default settings.
         guard ProcessInfo.processInfo.environment["HOLDFAST_PROGRAMS"] == nil else { return }
         try self.configure(id, ["raft": ["heartbeat-ms": 150, "election-timeout-ms": 1_500]])
     }

@@ -6,7 +6,8 @@ import Testing
 struct TestLogs {
     private let folder: URL
 
-    /// Call this in the task of the test.
+    /// Creates a `TestLogs` for the current test. Call this in the test's own task, because it reads the test's name
+    /// from `Test.current`.
     init() {
         let test = Test.current?.id.nameComponents.joined(separator: ".").prefix { $0 != "(" } ?? "unknown"
         self.folder = Project.root.appending(path: ".build-logs/\(test)/\(UUID().uuidString.prefix(8))")

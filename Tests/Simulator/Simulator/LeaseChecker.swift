@@ -17,8 +17,8 @@ struct LeaseChecker {
         /// it.
         var session: LeaseKey?
         var priority: UInt8 = 0
-        /// False if the lease was granted to a waiting client that has not claimed or extended it since. Until then,
-        /// pins do not keep the lease from expiring.
+        /// False if the lease was granted to a waiting client, and that client has not confirmed it yet by claiming or
+        /// extending it. An unconfirmed lease expires even if it is pinned.
         var isConfirmed = true
     }
 
@@ -28,7 +28,7 @@ struct LeaseChecker {
         /// When the client stops waiting for the lease, or nil if it waits as long as its session lasts.
         var end: GlobalTime?
         var priority: UInt8
-        /// The fencing token that the holder's session had at the time of the claim.
+        /// The fencing token of the client's session at the time when the client began to wait for the lease.
         var sessionToken: FencingToken?
         var isStandby: Bool
     }
@@ -148,11 +148,11 @@ struct LeaseChecker {
 
     private func end(of lease: HeldLease) -> GlobalTime { lease.session.flatMap { self.held[$0]?.end } ?? lease.end }
 
-    /// Checks and removes the leading `events` that end a lease whose session was revoked. Also checks that each such
-    /// lease then goes to the right waiting client.
+    /// Checks and removes events from the front of `events`, as long as each one ends a lease whose session was
+    /// revoked. Also checks that each such lease then goes to the right waiting client.
     ///
-    /// - Parameter isExpiry: whether to accept expired leases too. Leases expire at the beginning of a log entry,
-    ///   before its operations.
+    /// - Parameter isExpiry: whether to also remove the events of leases that have expired. Leases expire at the
+    ///   beginning of a log entry, before its operations.
     private mutating func takeEnds(
         _ events: inout ArraySlice<LeaseEvent>,
         isExpiry: Bool,
@@ -230,7 +230,8 @@ struct LeaseChecker {
         self.held[key] = lease
     }
 
-    /// The session to which the holder's instance belongs, or nil if there is none.
+    /// Returns the key of the holder's session, which is the lease that is named after the holder's instance id.
+    /// Returns nil if there is no such session, or if it is being revoked.
     private func session(of holder: Holder, _ key: LeaseKey) -> LeaseKey? {
         let session = LeaseKey(namespace: LeaseNamespace.session, model: key.model, name: holder.instance ?? "")
         guard let lease = self.held[session], !lease.isRevoking, !self.revokedSessions.contains(session) else {
@@ -433,7 +434,8 @@ struct LeaseChecker {
         switch result {
         case .granted(let grant):
             let end = self.globalTime.advanced(byMilliseconds: milliseconds)
-            // An extension of a lease in a session has no effect.
+            // The grant must last for the requested time, unless the lease is in a session. Extending such a lease has
+            // no effect, because it lasts as long as its session.
             guard grant.holder == holder, grant.remainingMilliseconds >= milliseconds || lease?.session != nil else {
                 throw Violation("\(holder) requested \(key) for \(milliseconds) ms and was granted \(grant)")
             }

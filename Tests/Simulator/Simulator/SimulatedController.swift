@@ -19,8 +19,8 @@ final class SimulatedController {
         case toOutbox([IndexedOutcome])
         case toFollower(Int, LeaseResponse)
         case toClient(ClientOperation, OperationOutcome)
-        /// The outcome of a read that brings an outdated controller up to date. The controller then checks the client's
-        /// operation again.
+        /// The outcome of a linearizable read, which a controller makes to catch up with the leader when its state is
+        /// too old to check a client's operation. The controller then checks the operation again.
         case afterRead(ClientOperation, OperationOutcome)
     }
 
@@ -34,8 +34,8 @@ final class SimulatedController {
     var startCount = 0
     /// Whether the controller has lost its disk, or was switched off after its removal. It never starts again.
     var isGone = false
-    /// For each other controller, the index of the last committed entry that it has reported to this controller as
-    /// stored.
+    /// For each other controller, the index of the last committed log entry that this controller knows to be stored on
+    /// that controller's disk.
     var acknowledged: [ServerID: LogIndex] = [:]
     /// An earlier state of the disk, and the value of `startCount` at that time.
     var diskCopy: (state: DurableState, startCount: Int)?
@@ -61,10 +61,12 @@ final class SimulatedController {
     var lastApplied: LogIndex = 0
     var ledTerm: Term = 0
 
-    // The state that the lease manager and the lease transport keep in a real controller
+    // The state for forwarding operations to the leader. In a real controller, the workers for the lease manager and
+    // the lease transport keep this state.
     var outbox = Outbox(seed: 0)
     var requests = PendingRequests(firstID: 0)
-    /// The lock is never contended. It only lets `Sendable` closures add elements.
+    /// The outcomes that the simulation must still pass on. The lock is never contended. It only lets `Sendable`
+    /// closures add elements.
     var deliveries = Locked<[Delivery]>([])
     /// The virtual time of the next `Simulation.Event.deadline`.
     var nextDeadline = UInt64.max

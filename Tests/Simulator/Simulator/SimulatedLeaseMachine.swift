@@ -52,8 +52,8 @@ extension SimulatedLeaseMachine {
         var batch = try LeaseBatch(decoding: payload)
         switch sabotage {
         case .forgetResults:
-            // Give each operation a new id that depends on the log entry. If a client repeats an operation, the state
-            // then does not find the stored result.
+            // Simulate a state that forgets results, by changing each operation's id in a way that depends on the log
+            // entry. If a client repeats an operation in a later entry, the state then does not find the stored result.
             for index in batch.operations.indices { batch.operations[index].id.high += batch.clock.milliseconds << 16 }
         case .resolveOther:
             for index in batch.operations.indices {

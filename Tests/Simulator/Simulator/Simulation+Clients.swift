@@ -70,8 +70,8 @@ extension Simulation {
                 ? .changeAccount(key.name, to: account, version: version)
                 : .rotateToken(key.name, to: account, oldHash: "old", milliseconds: duration, version: version)
         }
-        // Three of the six clients that can have an instance id also use a session, which extends all their leases at
-        // once.
+        // The first three clients also use a session (a lease that keeps all their other leases alive), if they have an
+        // instance id.
         if index < 3, let instance = client.name.instance {
             let session = LeaseKey(namespace: LeaseNamespace.session, model: key.model, name: instance)
             switch self.random.below(100) {
@@ -115,8 +115,9 @@ extension Simulation {
             if current.resolves != nil {
                 self.clients[index].unresolved = current.resolves
             } else {
-                // The result `expired` means that no attempt of this operation was applied. The lease state returns it
-                // only while it would still store the result of an earlier attempt. After that, it returns `forgotten`.
+                // Count the operation as never applied. The lease state returns `expired` only if it has no result for
+                // the operation, although it would still have stored one. So no attempt was applied. When the state can
+                // no longer be sure of this, it returns `forgotten` instead.
                 self.report.totals[.never] += 1
                 try self.leases.reportedNever(current.operation.id, byState: true)
             }
@@ -160,8 +161,9 @@ extension Simulation {
         )
         try self.leases.hold(key, grant, until: client.clock.time(of: until), now: self.now)
         guard key.isSession else { return }
-        // The session was extended, so extend the client's time for each lease in it. Skip leases from another version
-        // of the session: a new version means that some lease was lost, so the client must claim its leases again.
+        // The session was extended, so the client may also use each lease in the session for longer. Skip the leases
+        // that were confirmed under another version of the session. A new version means that the session has lost some
+        // lease, so the client must claim those leases again.
         for (position, lease) in self.clients[index].leases.enumerated() where lease.sessionVersion != nil {
             guard lease.sessionVersion == grant.sessionVersion || self.options.sabotage == .ignoreSessionVersion else {
                 continue

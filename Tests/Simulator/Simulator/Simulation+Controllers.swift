@@ -44,8 +44,8 @@ extension Simulation {
         let local = controller.clock.reading(at: self.now)
         guard let actions = controller.node?.handle(event, now: local) else { return }
         if case .received(_, let peer) = event {
-            // Record which committed entries the peer has stored. Also use the peer's own value, which a real
-            // controller reports only once a second.
+            // Record the last committed entry that the peer has stored. Read this index from both this node and the
+            // peer's node, and use the larger value. A real peer reports its own value only once a second.
             let reported = self.controllers[Int(peer.rawValue) - 1].node?.lastCommitted(storedBy: peer) ?? 0
             let index = max(reported, controller.node?.lastCommitted(storedBy: peer) ?? 0)
             controller.acknowledged[peer] = max(index, controller.acknowledged[peer] ?? 0)
@@ -142,7 +142,8 @@ extension Simulation {
         guard let entry = controller.node?.log.entry(at: index) else {
             throw Violation("\(id) applied \(index), which is not in its log")
         }
-        // The next check needs the new commit index. `checkStatus` would record it too late, after all actions.
+        // Record the new commit index now, because the check on the next line needs it. `checkStatus` also records it,
+        // but only after all of the node's actions were carried out.
         if index > controller.commitIndex { try self.committed(index, controller) }
         try self.consensus.applied(index, term: entry.term, by: id)
         if let known = self.outputs[index] {

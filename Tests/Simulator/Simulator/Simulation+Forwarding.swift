@@ -3,8 +3,9 @@ import HoldfastFlowControl
 import HoldfastLeases
 import HoldfastUtilities
 
-/// Carries an operation from the controller that a client uses to the leader's queue, and carries the outcome back. In
-/// a real controller, the lease manager, the lease transport and the operation hub do this with the same types.
+/// Carries an operation from the controller that a client uses to the leader's queue, and carries the outcome back. A
+/// real controller does this in three workers (the lease manager, the lease transport and the operation hub), which use
+/// the same types as this simulation.
 extension Simulation {
     var uptime: Uptime { .milliseconds(self.now) }
 
@@ -27,7 +28,7 @@ extension Simulation {
                 throw Violation("\(controller.server.id) has refused a valid time limit")
             }
         }
-        // All programs share one account. The other clients are spread over three accounts.
+        // Spread the ordinary simulated clients over the accounts 1 to 3. All `SimulatedProgram`s share account 4.
         let account = AccountID(sent.client < self.clients.count ? sent.client % 3 + 1 : 4)
         let timeout = Duration.milliseconds(self.random.pick(50...1_500) + 4 * self.slowness.commitTime)
         let call = LeaseCall(
@@ -62,7 +63,8 @@ extension Simulation {
         self.queue.schedule(.request(controller.index, sent), at: self.now)
     }
 
-    /// Sends a burst of claims or extensions from one of two hostile accounts. Nobody reads the results.
+    /// Simulates one of two accounts that try to overload the cluster, by sending a burst of claims or extensions. The
+    /// results are ignored.
     func flood() throws(Violation) {
         guard self.now < self.quietAt - 2_000 else { return }
         let (number, isClaim) = (self.random.below(2), self.random.chance(permille: 500))

@@ -52,12 +52,13 @@ extension Simulation {
     /// Throws if global time is too far behind the leader's clock.
     ///
     /// Global time advances only with log entries. The leader proposes an entry in each `tickInterval`, unless it still
-    /// waits for the result of an earlier entry. The allowed lag is the sum of two intervals, half a second, and the
-    /// time to commit the maximum number of pending entries. The check is skipped during and just after a transfer of
-    /// the leadership.
+    /// waits for the result of an earlier entry. So some lag is allowed: twice `tickInterval`, plus half a second, plus
+    /// the time to commit the maximum number of pending entries. The check is skipped during and just after a transfer
+    /// of the leadership.
     private func checkLag(_ controller: SimulatedController) throws(Violation) {
-        // Also wait until proposals have stopped failing. A leadership transfer that began while the disks were slow
-        // has a long timeout, and can block proposals well after the faults have ended.
+        // Skip the check until some time after the faults have ended, and after the last failed proposal. A leadership
+        // transfer that began while the disks were slow has a long timeout, and can block proposals well after the
+        // faults have ended.
         guard self.now > max(self.healAt + 6_000, controller.lastFailedProposal + 2 * self.tickInterval),
             let clock = controller.proposer.clock, !controller.proposer.isDraining,
             let state = controller.node?.machine.state, self.leader === controller

@@ -50,10 +50,10 @@ extension Simulation {
         try self.crash(controller)
         if self.random.chance(permille: 300) { return self.damageLog(of: controller) }
         self.report.totals[.lostDisks] += 1
-        // Restore the old copy of the disk only if it is still up to date, and otherwise treat the disk as lost. If the
-        // controller has restarted or acknowledged a committed entry since the copy was made, the other controllers
-        // would reject the copy. If the copy lacks only a vote or an uncommitted entry, Holdfast's guarantees do not
-        // apply.
+        // Restore the old copy of the disk only if the copy is still up to date. Otherwise treat the disk as lost. An
+        // outdated copy is useless here for one of two reasons. If the controller has restarted or acknowledged a
+        // committed entry since the copy was made, the other controllers would reject the copy. If the copy lacks only
+        // a vote or an uncommitted entry, Holdfast's guarantees do not cover restoring it.
         let disk = controller.disk.durable
         guard let (copy, startCount) = controller.diskCopy, startCount == controller.startCount,
             !self.isOutdated(copy, of: controller), (copy.term, copy.votedFor) == (disk.term, disk.votedFor),

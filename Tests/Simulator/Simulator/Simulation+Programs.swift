@@ -17,8 +17,8 @@ final class SimulatedProgram {
         /// A program that waits for its lease checks whether its controller still answers. `wait` is the value of
         /// `waitNumber` when the check was scheduled.
         case ping(wait: Int)
-        /// The claim for another lease, which shares the queue `claims` with the program's own claim, has been
-        /// answered.
+        /// The client's claim for another lease has been answered. That claim uses the same queue, `claims`, as the
+        /// claim for the program's own lease.
         case otherClaimEnded
     }
 
@@ -26,8 +26,8 @@ final class SimulatedProgram {
     /// the same client.
     enum Contender { case own, other }
 
-    /// A lease whose duration is longer than a claim may request, so that holders reach the full duration only by
-    /// extending it.
+    /// A lease that programs hold for a longer duration than their first claim may request. A holder reaches the full
+    /// duration only by extending the lease.
     static let longLease = LeaseKey(namespace: "lease", model: "simulated", name: "long-job")
 
     let index: Int
@@ -36,7 +36,8 @@ final class SimulatedProgram {
     let terms: HoldingTerms
     let clock: SimulatedClock
     var holding: LeaseHolding
-    /// The leases in the program's session. Set once the program holds its own lease, if that lease is a session.
+    /// The other leases that the program holds through its session. This is set only if the program's own lease is a
+    /// session (a lease that keeps other leases alive), and only once the program holds it.
     var session: SimulatedSession?
     var latency = LatencyEstimate()
     var claims = ClaimQueue<Contender>(limits: 1...1)
@@ -48,8 +49,8 @@ final class SimulatedProgram {
     var operations: [Int: LeaseOperation] = [:]
     var wait: LeaseHolding.Wait?
     var waitNumber = 0
-    /// The fencing token of the holder that the program has last asked to succeed, and the last virtual time at which
-    /// the lease still had this token.
+    /// Identifies the holder after which this program has last asked to get the lease. `token` is that holder's fencing
+    /// token, and `lastSeen` is the last virtual time at which the lease still had this token.
     var standbyFor: (token: UInt64, lastSeen: UInt64)?
     var timerNumber = 0
     /// Chooses the controller to which the program connects. The simulated address of each controller is its index.
@@ -64,8 +65,8 @@ final class SimulatedProgram {
     var lostController: Int?
     var frozenUntil: UInt64 = 0
     var isKilled = false
-    /// The numbers of the attempts that ask to be the next holder and have no final answer yet. The cluster may still
-    /// apply them after the program has withdrawn its claim.
+    /// The numbers of this program's requests to become the lease's next holder that have no final answer yet. The
+    /// cluster may still apply these requests after the program has withdrawn its claim.
     var openStandbyClaims: Set<Int> = []
     var hasSeenGrant = false
     /// When the program was cancelled or killed, or when it lost the lease.
@@ -455,14 +456,15 @@ extension Simulation {
             let token = controller.node?.machine.state.lease(program.key)?.token.rawValue
             if token == program.standbyFor?.token { program.standbyFor?.lastSeen = self.now }
             try self.checkStandby(program)
-            // Check that the lease of a program that has ended becomes free in time. A killed program cannot revoke its
-            // lease, so allow for the whole duration if the program has requested it. During an overload, the cluster
-            // can have granted four times that duration.
+            // Check that a program's lease becomes free in time after the program has ended. A killed program cannot
+            // revoke its lease. So if it has requested the lease's full duration, the lease may stay held until it
+            // expires. That can take four times the requested duration, because an overloaded cluster grants longer
+            // leases.
             guard let endedAt = program.endedAt else { continue }
             let granted = UInt64(program.terms.duration.wholeMilliseconds) * 4
             let allowed = 5_000 + (program.isKilled && program.holding.hasRequestedLongGrant ? granted : 0)
-            // If a waiting program has ended without withdrawing its claim, it still gets the lease after the previous
-            // holder. So the allowed time begins no earlier than the end of that holder's lease.
+            // Count the allowed time from the end of the previous holder's lease, if that is later than the program's
+            // end. A waiting program that has ended without withdrawing its claim still gets the lease at that moment.
             guard self.now > max(endedAt, self.healthyAt, program.standbyFor?.lastSeen ?? 0) + allowed,
                 controller.node?.machine.state.lease(program.key)?.holder == program.holder
             else { continue }

@@ -16,7 +16,8 @@ final class SimulatedSession {
     }
 
     static let keys = (0..<3).map { LeaseKey(namespace: "lease", model: "simulated", name: "part-\($0)") }
-    /// The ids of a session's operations begin here, after those of the program's own lease.
+    /// The first id for the operations on leases in the session. Smaller ids are used for the operations on the
+    /// program's own lease, which is the session itself.
     static let firstID: UInt64 = 1 << 32
 
     var holding: Holding

@@ -76,8 +76,8 @@ package final class Simulation {
     var queue = EventQueue<Event>()
     var controllers: [SimulatedController] = []
     var clients: [SimulatedClient] = []
-    /// All simulated programs, including those that have ended. In operations, their client indexes follow those of
-    /// `clients`.
+    /// All simulated programs, including those that have ended. Where an operation identifies its sender by a client
+    /// index, the programs are numbered after the last element of `clients`.
     var programs: [SimulatedProgram] = []
     /// The largest fencing token that a program has used for each lease.
     var usedTokens: [LeaseKey: UInt64] = [:]
@@ -136,7 +136,8 @@ package final class Simulation {
         self.byteLimit = random.choose(options.slowness.commitTime > 0 ? [512, 1 << 20] : [128, 512, 1 << 20])
         self.tickInterval = 200 + UInt64(random.below(800))
         self.endAt = UInt64(options.virtualSeconds) * 1000
-        // Some checks of programs need a long time with a healthy cluster.
+        // The length of the period without faults at the end of the run. It is longer if the run has
+        // `SimulatedProgram`s, because some of their checks need a healthy cluster for a long time.
         let healthyTime: UInt64 = options.runsPrograms ? 30_000 : 14_000
         self.healAt = self.endAt - min(self.endAt / 2, healthyTime)
         self.quietAt = self.endAt - min(4_000, self.endAt / 6)
@@ -159,8 +160,8 @@ package final class Simulation {
                 )
             )
         }
-        // Several clients share each holder name. In half of the runs, six clients also have their own instance id,
-        // which makes them separate holders.
+        // Create ten clients that share three holder names. In half of the runs, six of the clients also get a unique
+        // instance id. The cluster treats each of those as a separate holder, despite the shared name.
         let instances = self.random.choose([0, 6])
         for index in 0..<10 {
             let name = Holder("client-\(index % 3)", instance: index < instances ? "\(index)" : nil)

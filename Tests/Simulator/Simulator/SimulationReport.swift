@@ -74,8 +74,8 @@ package enum Sabotage: String, CaseIterable, Sendable {
     case laggingClock = "lagging-clock"
     /// When the random faults have ended, leaders reject all proposals, as they do during a transfer.
     case failingProposals = "failing-proposals"
-    /// Programs claim without an instance id, so a restarted program takes over the lease and the fencing token of its
-    /// predecessor with the same name.
+    /// Programs claim without an instance id, which would distinguish two processes with the same holder name. So a
+    /// restarted program takes over the lease and the fencing token of its predecessor.
     case omitInstance = "omit-instance"
     /// Cancelled programs do not release their leases.
     case forgetRelease = "forget-release"

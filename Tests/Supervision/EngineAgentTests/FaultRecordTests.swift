@@ -11,7 +11,8 @@ import Testing
         return record
     }
 
-    /// `a` and `ab` are workers of the plugin, and `own` is a worker of the agent.
+    /// Returns the workers that `record` puts in quarantine because of their crashes. It checks `a` and `ab`, which are
+    /// workers of a plugin, and `own`, which is a worker of the agent itself.
     private func quarantined(_ record: FaultRecord) -> [String] {
         ["a", "ab", "own"].filter { record.quarantineReason(of: $0, plugin: $0 == "own" ? nil : "A.so") != nil }
     }

@@ -30,7 +30,8 @@ import Testing
         var motto = ""
         var captured = ""
 
-        /// The queue that each worker would receive after a fresh start.
+        /// The path of each worker, and the queue settings that the worker would receive if the agent were newly
+        /// started with this configuration.
         var workers: [(path: String, queue: Queue)] {
             self.queues.map { ($0.name, $0) }
                 + self.tenants.flatMap { tenant, queues in queues.map { ("\(tenant)/\($0.name)", $0) } }

@@ -83,7 +83,7 @@ private final class FakePermit: Permit {
         try await Program("sh", ["-c", "printf ${TOKEN:-none}"]).run(outputLimit: 16)
     }
 
-    /// A worker that ignores its stop request and its cancellation until `end`.
+    /// Returns a worker that ignores its stop request and its cancellation until the test completes `end`.
     private static func slow(until end: FirstResult<Void>) -> ClosureWorker {
         ClosureWorker { context in
             try await end.value()
@@ -154,8 +154,8 @@ private final class FakePermit: Permit {
             self.holding
             Manifold.process(self.middle) { permits[1].held() }
             Manifold.process(slow, needs: self.holder, self.middle) { _, _ in Program("sleep", ["999"]) }
-            // This worker is slow to stop. It needs the program `slow`, so the engine does not ask that program to stop
-            // in the meantime.
+            // The worker `last` takes long to stop. It depends on the program `slow`, so the engine does not ask that
+            // program to stop until `last` has ended.
             Manifold("last", needs: slow) { _ in Self.slow(until: end) }.stopping(graceful: .seconds(3_600))
         }
         try await withEngine(graph) { engine in
@@ -191,7 +191,8 @@ private final class FakePermit: Permit {
             }
             try await until(engine) { $0["slow"]?.state == .stopping }
             #expect(self.permit.ended == nil)
-            // Unless the program has crashed, it must keep running while its dependent stops.
+            // The program must keep running while the worker that depends on it is still stopping, unless the program
+            // has crashed.
             #expect(cause == "crash" || kill(process, 0) == 0)
             end.complete(.success(()))
             let hasFailed = ["crash", "failed check"].contains(cause)

@@ -48,7 +48,7 @@ import Testing
         }
         var targets = SignalTargets(signal: SIGINT)
         #expect(targets.begin(with: [1], in: processes(waitCount: 1, command: 3), now: .zero) == [1])
-        // The shell has only just started its next command, so that command gets no signal yet.
+        // The shell has only just started its next command (process 4), so that command gets no signal yet.
         #expect(targets.next(adding: [], in: processes(waitCount: 2, command: 4), now: .zero) == [])
         #expect(targets.next(adding: [], in: processes(waitCount: 3, command: 4), now: .zero) == [4])
         #expect(targets.next(adding: [4], in: [self.process(4)], now: .zero) == [])

@@ -17,7 +17,7 @@ extension Shop {
     }
 }
 
-/// The handler of docs/agents/agents.md.
+/// The log handler that docs/agents/agents.md shows as an example. It logs JSON.
 struct JSONLogHandler: LogHandler {
     var logLevel = Logger.Level.info
     var metadata: Logger.Metadata = [:]

@@ -18,7 +18,7 @@ struct DelayedCallTests {
             try self.handler.socket.install(on: self.channel, owner: self.handler)
         }
 
-        /// Starts a call whose message is its id.
+        /// Starts a call. The text of its message is just the number `id`.
         func call(_ id: UInt64, mayWait: Bool, ended: @escaping @Sendable () -> Void = {}) {
             let message = ByteBuffer(string: "\(id)")
             self.handler.commands.append(

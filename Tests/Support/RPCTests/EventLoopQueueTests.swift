@@ -13,7 +13,8 @@ import Testing
         let (sender, receiver) = (group.next(), group.next())
         let (deliveries, continuation) = AsyncStream.makeStream(of: [Int].self)
         let queue = EventLoopQueue<Int>(eventLoop: receiver) { continuation.yield($0) }
-        /// Runs `body` on the receiver, and blocks until the tasks that it has scheduled have run too.
+        /// Runs `body` on the event loop `receiver`, and blocks until the tasks that `body` has scheduled there have
+        /// run too.
         @Sendable func runOnReceiver(_ body: @escaping @Sendable () -> Void) {
             let done = DispatchSemaphore(value: 0)
             receiver.execute {

@@ -49,7 +49,8 @@ struct HTTPServerTests {
             let params = #"{"a":"\#(String(repeating: "b", count: bytes))"}"#
             try await socket.send(.text, Self.request(1, params: params))
             #expect(await socket.next()?.text == #"{"request-id":1,"response":\#(params)}"#)
-            // The next response shows that no bytes were left over.
+            // Send a second request. Its response can be read correctly only if no bytes of the large response were
+            // left over.
             try await socket.send(.text, Self.request(2))
             #expect(await socket.next()?.text == #"{"request-id":2,"response":{}}"#)
         }
@@ -151,7 +152,8 @@ struct HTTPServerTests {
             let calls = (0..<100).map { _ in Task { try await client.call(facade: "F", version: 1, method: "M") } }
             var iterator = arrived.makeAsyncIterator()
             for expected in 1...8 { #expect(await iterator.next() == expected) }
-            // The server handles each of the other 92 requests only after it has responded to an earlier one.
+            // The server has reached its limit of 8 unanswered requests. It handles each of the other 92 requests only
+            // after it has responded to an earlier one.
             for expected in 9...100 {
                 #expect(kept.withLock { $0.count } == expected - 1)
                 kept.withLock { $0[expected - 9] }.succeed()
@@ -190,8 +192,8 @@ struct HTTPServerTests {
                 _ = try await client.call(facade: "F", version: 1, method: "Extend")
                 #expect(handler.waits.withLock { $0.count } == 5 * round)
                 for reply in handler.waits.withLock({ $0 }) { reply.succeed() }
-                // This response arrives after the responses to the `Wait` calls, so those calls have ended before the
-                // next round.
+                // Make one more call, to be sure that the `Wait` calls have ended before the next round. Its response
+                // arrives after their responses.
                 _ = try await client.call(facade: "F", version: 1, method: "Extend")
             }
         }

@@ -45,7 +45,8 @@ struct LimitTests {
             let socket = try await fixture.webSocket(path: path)
             try await socket.send(.text, self.request(1, bytes: limit))
             #expect(await socket.next()?.text == #"{"request-id":1,"response":{}}"#)
-            // The header of the frame is enough to reject it.
+            // Send only the first 100 bytes of a frame that is too large. The server must reject the frame because of
+            // the length in its header.
             var frame = ByteBuffer()
             frame.writeWebSocketFrame(.text, ByteBuffer(string: self.request(2, bytes: limit + 1)))
             try await socket.send(try #require(frame.readSlice(length: 100)))

@@ -91,8 +91,8 @@ package final class RPCClient: Sendable {
             return try await withTaskCancellationHandler {
                 try await result.value()
             } onCancel: {
-                // The attempt to connect continues. If it succeeds later, the new client is released immediately, which
-                // closes the connection.
+                // Cancelling ends only the wait, and the attempt to connect continues. If the attempt succeeds later,
+                // nothing retains the new client, so it is deallocated, which closes the connection.
                 result.complete(.failure(RPCConnectError(.cancelled, "\(host): the connection attempt was cancelled")))
             }
         } catch {

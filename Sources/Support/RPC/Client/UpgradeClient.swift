@@ -40,7 +40,8 @@ package enum UpgradeClient {
         head.headers = ["host": address, "connection": "upgrade", "upgrade": protocolName]
         var webSocket: NIOWebSocketClientUpgrader?
         if protocolName == "websocket" {
-            // This object only creates and checks the headers of the WebSocket handshake. Its closure is never called.
+            // Use this upgrader only to create and check the headers of the WebSocket handshake. Its closure is never
+            // called.
             let upgrader = NIOWebSocketClientUpgrader { channel, _ in channel.eventLoop.makeSucceededVoidFuture() }
             upgrader.addCustom(upgradeRequestHeaders: &head.headers)
             webSocket = upgrader

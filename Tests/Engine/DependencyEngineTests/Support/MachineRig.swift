@@ -132,8 +132,8 @@ extension EngineMachine {
 }
 
 extension MachineNode {
-    /// For each input, the generation (start number) of the provider whose output the worker received when it started,
-    /// or 0 if it received none. Always 0 for deferred inputs and `after` inputs.
+    /// For each input, which start of the providing manifold (its generation number) produced the value that this
+    /// worker received. The number is 0 if the worker received no value, and always for deferred and `after` inputs.
     var received: [Int] { self.inputs.map { $0.isInUse ? $0.generation : 0 } }
 }
 

@@ -10,7 +10,8 @@ import Testing
 /// can join the group `routes`, and `w3` and `w4` can need it.
 struct RandomTenants {
     private struct Block {
-        /// The name prefix of this block's workers. Empty for the top level of the main graph.
+        /// The prefix of the names of this block's workers, such as `main/eu`. Empty for the workers at the top level
+        /// of the main graph.
         var prefix: String
         var workers: [Manifold]
         var nested: [Block]
@@ -30,15 +31,17 @@ struct RandomTenants {
         func fullName(_ name: String) -> String { self.prefix.isEmpty ? name : "\(self.prefix)/\(name)" }
     }
 
-    /// For each prefix, the prefixes of the blocks that can be nested in it.
+    /// The possible nesting of blocks (groups of workers with a common name prefix). For each prefix, lists the
+    /// prefixes that can be nested in it.
     private static let layout = ["": ["main", "plugin"], "main": ["main/eu"], "t": ["t/a", "t/b"], "t/a": ["t/a/eu"]]
-    /// The prefixes that are installed at run time, separately from the main graph. An enclosing prefix is listed
-    /// before the prefixes inside it.
+    /// The name prefixes whose workers are installed at run time, separately from the main graph. A prefix such as `t`
+    /// is listed before the prefixes nested in it, such as `t/c`.
     private static let separate = ["main/x", "t", "t/a/x", "t/c"]
 
     var world: RandomWorld
     private let version = Locked<UInt64>(0)
-    /// The declared blocks, by prefix: the main graph, and those that were installed separately at run time.
+    /// The declared blocks (groups of workers with a common name prefix), by prefix. They are the main graph and the
+    /// blocks that were installed separately at run time.
     private var declarations: [String: Block] = [:]
     /// The full names of each worker's inputs and groups, as decided when its scope was declared.
     private var expected: [String: [String]] = [:]
@@ -83,8 +86,8 @@ struct RandomTenants {
         while !self.parked.isEmpty { try self.resumeOutermost() }
         var fresh = try MachineRig(self.world.declared)
         for (prefix, block) in self.declarations.sorted(by: { $0.key < $1.key }) {
-            // Declaring the block again restores single workers that were removed. It also makes separately installed
-            // prefixes use the latest enclosing scopes.
+            // Declare the block of workers again. This restores workers that were removed individually. If the block
+            // was installed separately, it also makes the block use the latest declarations of its enclosing scopes.
             try self.redeclare(block)
             let graph = prefix.isEmpty ? block.content : Graph(prefix: prefix) { block.content }
             _ = fresh.machine.apply(try fresh.machine.plan(installing: graph, owner: .runTime), now: .zero)
@@ -173,7 +176,7 @@ struct RandomTenants {
         guard prefix.isEmpty else {
             return try self.apply { try $0.plan(updating: prefix, to: Graph(prefix: prefix) { graph }) }
         }
-        // A reload declares the main graph with the new settings.
+        // Give each worker of the main graph the latest settings, as a real reload does.
         for (index, worker) in graph.manifolds.enumerated() {
             graph.manifolds[index].settings = worker.settings.map(\.latest)
         }
@@ -189,8 +192,8 @@ struct RandomTenants {
         let blocks = self.blocks
         let names = Set(blocks.flatMap { $0.workers.map(\.name).map($0.fullName) })
         self.expected = self.expected.filter { names.contains($0.key) }
-        // A prefix is no longer parked when its declaration is removed, unless another declared block is still under
-        // that prefix.
+        // Update the test's list of parked (deliberately stopped) prefixes. Remove each prefix whose declaration was
+        // removed, unless other workers are still declared under that prefix.
         self.parked.subtract(
             plan.previousPrefixes.filter { prefix in !blocks.contains { $0.fullName("").hasPrefix("\(prefix)/") } }
         )
@@ -221,7 +224,8 @@ struct RandomTenants {
                 self.world.violation("\(node.name) runs under a parked prefix")
             }
             for input in node.inputs {
-                // An input must come from an enclosing scope, and a member of a group must come from an enclosed scope.
+                // Check where each input comes from. An ordinary input must come from the worker's own scope or from an
+                // enclosing one. A member of a group must come from the worker's own scope or from one nested in it.
                 let (own, other) = (node.name.dropLast(2), machine.nodes[input.provider].name.dropLast(2))
                 if input.group == nil ? !own.hasPrefix(other) : !other.hasPrefix(own) {
                     self.world.violation("\(node.name) gets a value of \(other)")

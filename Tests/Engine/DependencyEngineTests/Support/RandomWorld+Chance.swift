@@ -48,7 +48,7 @@ extension RandomWorld {
         return manifold
     }
 
-    /// Every third manifold is under a prefix.
+    /// Returns the name of the manifold with this index. Every third name has the prefix `tenant/`.
     private static func name(_ index: Int) -> String { index % 3 == 2 ? "tenant/m\(index)" : "m\(index)" }
 
     /// Changes some declarations and settings, and reloads the graph. If `isComplete` is false, the new graph can lack

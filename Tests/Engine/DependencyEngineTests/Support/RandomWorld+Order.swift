@@ -2,8 +2,9 @@
 
 /// Checks the order of stops and the results of reloads. It uses plain searches, and not the engine's own algorithms.
 extension RandomWorld {
-    /// Returns the manifolds that use `id` directly or indirectly. The search stops at workers that keep running.
-    /// Manifolds in a cycle with `id` are left out.
+    /// Returns the manifolds that use `id` directly or indirectly. A manifold whose worker keeps running is left out,
+    /// and the search does not continue to its users. Manifolds that form a dependency cycle with `id` are also left
+    /// out.
     private func users(of id: ManifoldID, in nodes: [MachineNode]) -> Set<ManifoldID> {
         func reachable(_ next: (MachineNode) -> [ManifoldID]) -> Set<ManifoldID> {
             var (found, work) = (Set([id]), [id])

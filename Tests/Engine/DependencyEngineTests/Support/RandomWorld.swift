@@ -206,7 +206,8 @@ struct RandomWorld {
         let received = self.checkBegin(id)
         self.begun[id] = generation
         let key = self.key(id)
-        // If another manifold has used this index before, one of its instances may have had the same key.
+        // Remove old events that have the same key as the new instance. They can exist because a new manifold can reuse
+        // the index of a removed one, and keys contain this index.
         self.queue.removeAll { $0.key == key }
         let isDeaf = !self.isHealed && self.chance(0.03)
         self.instances[key] = Instance(received: received, isDeaf: isDeaf, versions: self.versions(of: id))

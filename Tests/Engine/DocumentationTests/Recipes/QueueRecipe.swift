@@ -2,7 +2,8 @@ import DependencyEngine
 import DependencyEngineTesting
 import Testing
 
-/// Always has another message. In a worker, it sends slowly: only after the request to stop.
+/// A fake message broker that always has another message. If a worker calls `send`, the call completes only after the
+/// worker was asked to stop, which simulates slow sending.
 actor Broker {
     let taken = Watched.make(0)
     private(set) var sent = 0

@@ -16,7 +16,7 @@ final class FakeLeases: LeaseService {
                 index: 1
             )
         }
-        /// The `notAfter` that this lease manager chooses for operations that have none.
+        /// The deadline (`notAfter`) that this fake lease manager sets for operations that have none.
         var notAfter = GlobalTime.zero
         var records: [LeaseKey: LeaseRecord] = [:]
         /// The error of all reads and waits, or `nil` if they succeed.

@@ -63,7 +63,7 @@ final class FakeEngine: EngineAccess {
     }
 }
 
-/// An operation hub that ignores all operations.
+/// A fake `OperationHub` (the queue through which lease operations reach Raft) that ignores all operations.
 struct FixedOperations: OperationHub {
     func submit(_ submissions: [Submission]) {}
     func attach(_ consumer: any OperationConsumer) {}

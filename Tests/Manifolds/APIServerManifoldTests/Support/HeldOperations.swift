@@ -3,8 +3,9 @@ import HoldfastLeases
 import HoldfastResources
 import HoldfastUtilities
 
-/// An operation hub that stores the submitted operations, so that a test can reply to them later. If `isRefused`
-/// returns `true` for an operation, the hub rejects it immediately instead.
+/// A fake `OperationHub` (the queue through which lease operations reach Raft) that stores the submitted operations, so
+/// that a test can reply to them later. If `isRefused` returns `true` for an operation, the hub rejects it immediately
+/// instead.
 final class HeldOperations: OperationHub {
     private struct State: Sendable {
         var held: [Submission] = []

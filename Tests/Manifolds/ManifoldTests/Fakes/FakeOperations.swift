@@ -4,7 +4,8 @@ import HoldfastResources
 import HoldfastTestSupport
 import HoldfastUtilities
 
-/// An operation hub that stores submissions, so that the test can reply to them.
+/// A fake `OperationHub` (the queue through which lease operations reach Raft) that stores submissions, so that the
+/// test can reply to them.
 final class FakeOperations: OperationHub {
     private let submitted = Locked<[Submission]>([])
 

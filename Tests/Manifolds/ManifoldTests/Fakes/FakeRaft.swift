@@ -62,8 +62,8 @@ final class FakeRaft: RaftService {
         return results
     }
 
-    /// Offers events to the latest reader on the current thread, as Raft does. Returns whether the reader has handled
-    /// them.
+    /// Passes events to the direct handler of the latest event reader, on the current thread and without the reader's
+    /// stream, as the real Raft service does. Returns whether the handler has processed them.
     func offerDirectly(_ events: LeaseEvents) -> Bool {
         self.state.withLock { $0.handleDirectly }?(events) ?? false
     }

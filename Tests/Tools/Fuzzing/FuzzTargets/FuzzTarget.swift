@@ -1,8 +1,8 @@
 import HoldfastFlowControl
 import HoldfastJSON
 
-// The targets use internal declarations, which only debug builds export. These builds also check the bounds of unsafe
-// buffers.
+// Compile the fuzz targets only in debug builds, because they use internal declarations, which only those builds
+// export. Debug builds also check the bounds of unsafe buffers.
 #if DEBUG
     import Glibc
     import HoldfastClusterIdentity
@@ -17,7 +17,8 @@ import HoldfastJSON
     import NIOEmbedded
     import NIOHTTP1
 
-    /// Code that reads external input. `run` stops the program if the code crashes or breaks a rule.
+    /// The parts of Holdfast that read external input, and that the fuzzer tests. `run` stops the program if the tested
+    /// code crashes or breaks a rule.
     package enum FuzzTarget: String, CaseIterable, Sendable {
         case json, http, websocket, requests, batches, snapshots, peers
 
@@ -32,7 +33,8 @@ import HoldfastJSON
             case .requests: InMemoryAPI.run(input)
             case .batches:
                 var state = LeaseState()
-                // Each entry is applied to the result of the earlier ones.
+                // Split the input into log entries, which begin with the bytes `LB`. Apply them to the same state, one
+                // after the other.
                 for entry in input.split(separator: Array("LB".utf8)) {
                     _ = try? state.apply(entry: Array("LB".utf8) + entry)
                 }
@@ -76,7 +78,8 @@ import HoldfastJSON
             }
         }
 
-        /// Sends the input to a server. Its first byte is the size of the parts in which it arrives.
+        /// Sends the text `start` and then the input to a server. The first byte of the input is not sent. It
+        /// determines the size of the pieces in which the other bytes arrive.
         private static func serve(_ input: [UInt8], after start: String) {
             let channel = EmbeddedChannel()
             try? HTTPServer.serve(channel, limits: HTTPServerLimits(), logger: Self.logger) {
@@ -100,8 +103,9 @@ import HoldfastJSON
         // MARK: Other controllers
 
         /// Passes the input to a controller as if another controller had sent it. If the first byte is 0, the other
-        /// bytes arrive unchanged. Otherwise, they are converted to valid frames that follow a correct hello. For each
-        /// frame, the input then has one byte each for the stream, `remaining` and the length, followed by the payload.
+        /// bytes arrive unchanged. Otherwise, this method sends a valid hello (the first message of a connection), and
+        /// converts the other bytes to valid frames. For each frame, it reads three bytes from the input (the stream,
+        /// the frame's field `remaining` and the payload's length), and then the payload.
         private static func receiveFromPeer(_ input: [UInt8]) {
             let (channel, identity) = (EmbeddedChannel(), InMemoryAPI.identity)
             let links = PeerLinks(identity, eventLoop: channel.eventLoop, logger: Self.logger) { _, loop, _ in

@@ -78,7 +78,7 @@ import HoldfastUtilities
                 case .notStarted(let message, let kind): dispatcher.start(message, as: kind, bytes: 0)
                 case .started, .answeredWithError: break
                 }
-                // Some methods never answer.
+                // Wait only briefly for the response, because some API methods never answer.
                 _ = answered.wait(timeout: .now() + .milliseconds(50))
             }
             loop.execute { session.connectionClosed() }

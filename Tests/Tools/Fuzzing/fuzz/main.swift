@@ -11,7 +11,8 @@
         _ test: @convention(c) (UnsafePointer<UInt8>?, Int) -> Int32
     ) -> Int32
 
-    /// Runs one input of the target in `FUZZ_TARGET`.
+    /// Called by libFuzzer with one input. Passes the input to the fuzz target that the environment variable
+    /// `FUZZ_TARGET` names.
     @_cdecl("LLVMFuzzerTestOneInput")
     public func testOneInput(_ bytes: UnsafePointer<UInt8>?, _ count: Int) -> Int32 {
         let name = getenv("FUZZ_TARGET").map { String(cString: $0) } ?? ""
