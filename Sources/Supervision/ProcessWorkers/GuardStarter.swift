@@ -119,9 +119,9 @@ struct GuardStarter {
         // open them as /dev/stdout and /dev/stderr.
         for stream in [output, errors] where isatty(stream) == 0 { fchmod(stream, 0o666) }
         var agent = MessageSocket(closeDescriptors(except: socket))
-        // Standard input is a pipe that the guard keeps open, because some file watchers exit at the end of their
-        // input. If it were a terminal, programs would wait for a user's input. If it were a socket, bash would read
-        // ~/.bashrc as it does for a remote log-in.
+        // In a terminal, give the program a pipe as its standard input, and keep that pipe open. Some file watchers
+        // exit at the end of their input. With the terminal as their input, programs would wait for the user. With a
+        // socket, bash would read ~/.bashrc as it does for a remote log-in.
         var input: [Int32] = [-1, -1]
         if isatty(STDOUT_FILENO) == 1, holdfast_pipe(&input) == 0 {
             dup2(input[0], STDIN_FILENO)
