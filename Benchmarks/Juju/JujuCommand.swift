@@ -25,7 +25,7 @@ struct JujuCommand: AsyncParsableCommand {
             """
     )
 
-    @Option(help: "The duration of each step or block of leaderships, in seconds. Juju's authors used 300.")
+    @Option(help: "The duration of each step of leaderships, in seconds. Juju's authors used 300.")
     var stepSeconds = 45
 
     @Option(help: "How followers forward operations to the leader.")
@@ -121,8 +121,8 @@ extension OverloadResult {
         let recovery =
             self.recoverySeconds.map { "recovered \(Self.text($0)) s after the overload" } ?? "did not recover"
         return """
-            With \(Self.text(self.factor)) times its capacity as the load, the cluster granted \(Self.text(self.grantedPercent)) % of \
-            that capacity. It lost \(self.result.lost) leases, and \(recovery).
+            The load was \(Self.text(self.factor)) times the capacity of the cluster. The cluster still reached \
+            \(Self.text(self.grantedPercent)) % of that capacity. It lost \(self.result.lost) leases, and \(recovery).
             """
     }
 

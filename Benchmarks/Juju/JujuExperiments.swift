@@ -12,7 +12,7 @@ enum JujuExperiment: String, Sendable, CaseIterable {
         switch self {
         case .hundredByForty: "4,000 leaderships, 12,000 units"
         case .steps: "Steps of 2,000, 4,000 and 8,000 leaderships"
-        case .blocks: "Blocks of 100, 4,000, 8,000 and 12,100 leaderships"
+        case .blocks: "Steps of 100, 4,000, 8,000 and 12,100 leaderships"
         }
     }
 
@@ -24,7 +24,7 @@ enum JujuExperiment: String, Sendable, CaseIterable {
             With renewals after 4.9 s, pubsub stopped the lease manager in the second step. The API transport was stable \
             there, and timed out in the third.
             """
-        case .blocks: "The last block caused rejections at first."
+        case .blocks: "The last step caused rejections at first."
         }
     }
 

@@ -61,8 +61,8 @@ struct JujuInstallation {
                 let changed = before.subtracting(try await Self.tokens(models, admin)).count
                 return """
                     \(models) models, \(applications) applications and \(units.count) units, each with its own account and connection: a rolling restart changed \
-                    \(changed) of \(before.count) leaders. After the three restarts, all units had reconnected within \(Self.list(seconds)) s. \
-                    The controllers used \(Self.list(try await Self.memory(cluster))) MB of memory.
+                    \(changed) of \(before.count) leaders. Reconnecting all units took \(Self.list(seconds)) s after the first, second and \
+                    third restart. The three controllers used \(Self.list(try await Self.memory(cluster))) MB of memory.
                     """
             }
         }
@@ -85,12 +85,12 @@ struct JujuInstallation {
             memory.append(megabytes)
         }
         return
-            "With \(count) models of 3000 leases each, the controllers used \(Self.list(memory[0])) MB. "
+            "With \(count) models of 3000 leases each, the three controllers used \(Self.list(memory[0])) MB. "
             + "With the same leases in one model, they used \(Self.list(memory[1])) MB."
     }
 
     private static func list(_ numbers: [some BinaryInteger]) -> String {
-        numbers.map { "\($0)" }.joined(separator: ", ")
+        numbers.dropLast().map { "\($0)" }.joined(separator: ", ") + " and \(numbers.last ?? 0)"
     }
 
     private static func addModels(_ count: Int, _ admin: LeaseClient) async throws {

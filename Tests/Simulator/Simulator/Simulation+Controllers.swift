@@ -44,8 +44,9 @@ extension Simulation {
         let local = controller.clock.reading(at: self.now)
         guard let actions = controller.node?.handle(event, now: local) else { return }
         if case .received(_, let peer) = event {
-            // Record the last committed entry that the peer has stored. Read this index from both this node and the
-            // peer's node, and use the larger value. A real peer reports its own value only once a second.
+            // Record the last committed entry that the peer has stored. A real controller learns this index from its
+            // own node and from the peer's reports, which arrive once a second. The simulator has no such reports, so
+            // it reads the peer's node directly, and uses the larger of the two values.
             let reported = self.controllers[Int(peer.rawValue) - 1].node?.lastCommitted(storedBy: peer) ?? 0
             let index = max(reported, controller.node?.lastCommitted(storedBy: peer) ?? 0)
             controller.acknowledged[peer] = max(index, controller.acknowledged[peer] ?? 0)
