@@ -15,6 +15,8 @@ public final class HeldLease: Sendable {
         /// Whether the lease has ended only because it is about to expire, which means that less than `grace` is left
         /// until `safeUntil`. The program must then stop, but no other holder can get the lease before `safeUntil`.
         var isInGracePeriod = false
+        /// Why the client cannot log in. Nil if no log-in has failed since the latest extension.
+        var logInFailure: String?
     }
 
     private struct State {
@@ -145,8 +147,9 @@ public final class HeldLease: Sendable {
 
     /// The reason to report if the lease is lost because `safeUntil` passes.
     package var expiryReason: String {
-        self.isRevoked
-            ? "an operator or a candidate with a higher priority has requested it" : "it could not be extended in time"
+        let status = self.status
+        if status.isRevoked { return "an operator or a candidate with a higher priority has requested it" }
+        return "it could not be extended in time" + (status.logInFailure.map { ", because \($0)" } ?? "")
     }
 
     /// Runs `body`, and cancels it if the lease is lost. Releases the lease after `body` has returned.
@@ -226,12 +229,15 @@ public final class HeldLease: Sendable {
 
     func markRevoked() { self.change { $0.isRevoked = true } }
 
+    func recordLogInFailure(_ message: String) { self.change { $0.logInFailure = message } }
+
     /// Records that the cluster has confirmed the lease, so that it is safe to use until `safeUntil`. `version` is the
     /// version that the lease's session had at that moment.
     func extend(until safeUntil: ContinuousClock.Instant, version: Int64) {
         self.change { status in
             status.safeUntil = max(status.safeUntil, safeUntil)
             status.sessionVersion = max(status.sessionVersion, version)
+            status.logInFailure = nil
         }
     }
 

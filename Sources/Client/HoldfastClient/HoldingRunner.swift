@@ -310,7 +310,10 @@ actor HoldingRunner {
             // A permanent error fails the call that still waits for the lease. Once the lease is held, keep retrying,
             // because the cause may be fixed in time, for example with a new account token.
             if failure?.mayEndLater != true { self.acquisition.take()?.complete(.failure(error)) }
-            if failure?.needsNewConfiguration == true { self.logInError = failure }
+            if let failure, failure.needsNewConfiguration {
+                self.logInError = failure
+                self.held?.recordLogInFailure(failure.message)
+            }
             if failure?.code == .closed {
                 self.held?.end(because: "the client was closed")
                 self.setDemand(.idle)

@@ -343,6 +343,19 @@ import Testing
         }
     }
 
+    @Test("a run that loses its lease because its account token has ended names the failed log-in")
+    func lossAfterRotation() async throws {
+        try await Shell.with { shell in
+            try await shell.expect("holdfast account add app --role user --save app.json")
+            try shell.start(
+                "HOLDFAST_CONFIG=app.json exec holdfast lease run db --for 10s -- sh -c 'echo working; exec sleep 600'"
+            )
+            try await shell.waitForOutput("working")
+            try await shell.expect("holdfast account rotate app --save new.json")
+            try await shell.waitForOutput("could not be extended in time, because the login as user-app failed")
+        }
+    }
+
     @Test("a run that cannot withdraw its claim says so")
     func failedWithdrawal() async throws {
         try await Shell.with { shell throws in
