@@ -39,8 +39,8 @@ struct NewTokenOptions: ParsableArguments {
     /// Gives the account a new secret token for logging in, and prints or saves that token.
     ///
     /// - Parameter declaration: the account to add, without its token. Nil to replace the token of an existing account.
-    /// - Parameter keepOld: how long the replaced token stays valid, in milliseconds.
-    func setToken(adding declaration: NewAccount? = nil, keepOld: UInt64? = nil) async throws -> Int32 {
+    /// - Parameter keepOld: how long the replaced token stays valid.
+    func setToken(adding declaration: NewAccount? = nil, keepOld: DurationArgument? = nil) async throws -> Int32 {
         let own = try ClientConfiguration.loadFromEnvironment()
         let saved = self.save.flatMap { try? ClientConfiguration.load(path: $0) }
         if let path = self.save, FileManager.default.fileExists(atPath: path), !Self.isEmptyAndPrivate(path) {
@@ -62,7 +62,8 @@ struct NewTokenOptions: ParsableArguments {
             ?? (0..<64).map { _ in String(Int.random(in: 0..<16), radix: 16) }.joined()
         func send(_ token: String, as configuration: ClientConfiguration) async throws -> AccountDescription {
             guard var declaration else {
-                let request = NewToken(name: self.name, token: token, keepOldMilliseconds: keepOld)
+                let milliseconds = keepOld.map { UInt64(clamping: $0.milliseconds) }
+                let request = NewToken(name: self.name, token: token, keepOldMilliseconds: milliseconds)
                 return try await call(API.rotateToken, request, as: configuration)
             }
             declaration.token = token.isEmpty && self.tokenFile == nil ? nil : token
@@ -105,6 +106,7 @@ struct NewTokenOptions: ParsableArguments {
             new,
             saved: saved,
             isRotation: declaration == nil,
+            keepOld: keepOld,
             isOwn: answer.account == own.account
         )
         return ExitStatus.success
@@ -116,6 +118,7 @@ struct NewTokenOptions: ParsableArguments {
         _ configuration: ClientConfiguration,
         saved: ClientConfiguration?,
         isRotation: Bool,
+        keepOld: DurationArgument?,
         isOwn: Bool
     ) throws {
         let name = answer.account
@@ -158,7 +161,11 @@ struct NewTokenOptions: ParsableArguments {
             }
             text = "wrote its token to \(path)"
         } else if isOwn, isChanged {
-            Terminal.printError("your old token no longer works: put the new one into the file in HOLDFAST_CONFIG")
+            let problem = keepOld == nil ? "no longer works" : "will stop working"
+            Terminal.printError("your old token \(problem): put the new one into the file in HOLDFAST_CONFIG")
+        }
+        if let keepOld, hasNewToken || answer.changed != false {
+            text += "\nThe old token stays valid for \(keepOld.text)."
         }
         try self.output.print(
             .members(["account": .string(name), "token": .text(token), "changed": .bool(isChanged)]),
@@ -272,20 +279,18 @@ struct RotateToken: ClusterCommand {
 
     @Option(
         help:
-            "Keep the old token valid for this time, so that clients can get the new one, for example 10m. At most 30 days.",
+            "Keep the old token valid for this time, so that clients can get the new one, for example 10m. At most 720h.",
         transform: DurationArgument.parse
     )
     var keepOldFor: DurationArgument?
 
-    private var keepOld: UInt64? { self.keepOldFor.map { UInt64(clamping: $0.milliseconds) } }
-
     func validate() throws {
-        guard (1...NewToken.longestKeepOld).contains(self.keepOld ?? 1) else {
+        guard (1...NewToken.longestKeepOld).contains(UInt64(clamping: self.keepOldFor?.milliseconds ?? 1)) else {
             throw ValidationError("--keep-old-for must be 1ms to 720h")
         }
     }
 
-    func execute() async throws -> Int32 { try await self.options.setToken(keepOld: self.keepOld) }
+    func execute() async throws -> Int32 { try await self.options.setToken(keepOld: self.keepOldFor) }
 }
 
 struct RemoveAccount: ClusterCommand {

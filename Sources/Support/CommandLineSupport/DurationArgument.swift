@@ -27,7 +27,9 @@ package struct DurationArgument: ExpressibleByArgument, Sendable, Hashable {
     /// format.
     package static func parse(_ argument: String) throws -> Self {
         guard let duration = Self(argument: argument) else {
-            throw ValidationError("a duration needs a unit, as in 500ms, 30s, 10m or 1h, and can be at most a year")
+            throw ValidationError(
+                "a duration needs a unit (ms, s, m or h), as in 30s or 48h, and can be at most a year"
+            )
         }
         return duration
     }

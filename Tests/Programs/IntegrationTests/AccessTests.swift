@@ -19,7 +19,8 @@ import Testing
                 cp app.json first.json
                 printf %064d 7 >token
                 for time in 0s 720h1ms; do fails 64 holdfast account rotate app --keep-old-for $time; done
-                holdfast account rotate app --keep-old-for 720h --token-file token --save app.json
+                holdfast account rotate app --keep-old-for 720h --token-file token --save app.json >confirmation
+                grep 'The old token stays valid for 2592000s' confirmation
                 holdfast account rotate app --keep-old-for 720h --token-file token | grep unchanged
                 grep 'rotate the token of user-app (user), and to keep the old one for 2592000000 ms' 1/log
                 fails 64 holdfast account rotate app --keep-old-for 1h --save app.json 2>errors

@@ -195,7 +195,8 @@ extension Accounts {
         // change would invalidate that token early, and disconnect the clients that still use it.
         guard !hasOldToken else {
             throw .notValid(
-                "the previous token of \(account.name) is still valid: wait for its end, or repeat the last rotation with the same token. A rotation that keeps no old token ends it at once"
+                "the previous token of \(account.name) is still valid, and an account can keep only one old token:"
+                    + " wait until that token ends, or rotate without --keep-old-for, which ends all earlier tokens at once"
             )
         }
         return keepingCurrentToken(for: milliseconds)
