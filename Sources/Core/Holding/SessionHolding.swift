@@ -331,9 +331,9 @@ package struct SessionHolding<Key: Hashable & Sendable>: Sendable {
             // The cluster has confirmed that the session still holds the lease. So the lease can use the time limit
             // from `attempt.session`, the last extension of the session before this request was sent.
             self.hold(key, token: token, attempt.session)
-        // An operator or a candidate has requested the lease, so report that to the program. Send the next `confirm`
-        // request only after the next extension of the session. That request is still needed, because a forced revoke
-        // can end the lease early.
+        // An operator or a candidate wants the lease, so report that to the program. The program still holds the lease
+        // for now, and a forced revoke could end it early. To detect that, send another `confirm`, but only after the
+        // next extension of the session.
         case (.confirm, .revoking): return self.actions.append(.reportRevoking(key))
         case (.confirm, _):
             self.entries[key] = nil

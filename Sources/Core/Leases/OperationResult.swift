@@ -5,7 +5,9 @@ package struct Grant: Hashable, Sendable {
     package var token: FencingToken
     /// The rest of the granted time, in milliseconds of global time.
     package var remainingMilliseconds: UInt64
-    /// The version of the session that this lease is or belongs to, or 0 if there is no such session. The version
+    /// The version of the lease's session, or 0 if the lease has no session.
+    ///
+    /// A session is itself stored as a lease, so the grant of a session has that session's own version. The version
     /// increases each time that the holder loses one of the session's leases without giving it up. So a client can use
     /// it to detect that a lease was taken away.
     ///
@@ -90,7 +92,7 @@ package struct Lease: Hashable, Sendable {
     /// Whether an operator has revoked the lease. Such a lease ends when its granted time has passed, even if it is
     /// pinned.
     package var isRevoking: Bool
-    /// The version of the session that this lease is or belongs to, or 0; see `Grant.sessionVersion`.
+    /// The version of the lease's session, or 0 if the lease has no session; see `Grant.sessionVersion`.
     package var sessionVersion: UInt64
 
     package init(

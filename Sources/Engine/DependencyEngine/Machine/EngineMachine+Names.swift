@@ -101,9 +101,11 @@ extension EngineMachine {
         self.missingNamesCheckAt = self.uncheckedIDs.isEmpty ? nil : self.now + .seconds(1)
     }
 
-    /// Whether the engine must check if a warning is due for `id`, a name that is needed as an input but is not
-    /// installed. Each name gets at most one warning. An earlier check may have ended without a warning, for example
-    /// because the input was optional. Such a name is checked again once a manifold has it as a required input.
+    /// Whether `id` must be passed to `warnAboutMissingName`.
+    ///
+    /// That method checks the names that a manifold needs as an input, but that are not installed. Each name is
+    /// normally checked once. If that check logged no warning, for example because the input was optional, the name is
+    /// checked again as soon as a manifold has it as a required input.
     private func mustCheckName(_ id: ManifoldID) -> Bool {
         guard self.nodes[id].manifold == nil, self.nodes[id].isNeeded else { return false }
         guard let hasWarned = self.checkedNames[self.nodes[id].name] else { return true }
