@@ -107,7 +107,7 @@ struct NewTokenOptions: ParsableArguments {
             saved: saved,
             isRotation: declaration == nil,
             keepOld: keepOld,
-            isOwn: answer.account == own.account
+            replacesOwnToken: answer.account == own.account && new.token != own.token
         )
         return ExitStatus.success
     }
@@ -119,7 +119,7 @@ struct NewTokenOptions: ParsableArguments {
         saved: ClientConfiguration?,
         isRotation: Bool,
         keepOld: DurationArgument?,
-        isOwn: Bool
+        replacesOwnToken: Bool
     ) throws {
         let name = answer.account
         var new = configuration
@@ -148,7 +148,8 @@ struct NewTokenOptions: ParsableArguments {
         // If this command has generated the account token, the account has certainly changed. The response can still
         // say "unchanged", because the client repeats a call whose first response was lost.
         let hasNewToken = self.tokenFile == nil && !new.token.isEmpty && new.token != saved?.token
-        let isChanged = hasNewToken || answer.changed != false || self.save != nil && new != saved
+        let hasAccountChanged = hasNewToken || answer.changed != false
+        let isChanged = hasAccountChanged || self.save != nil && new != saved
         let token = isChanged && self.tokenFile == nil ? new.token : nil
         var text =
             token.map { "token: \($0)\nThe cluster does not store the token, so it cannot show it again." }
@@ -160,11 +161,11 @@ struct NewTokenOptions: ParsableArguments {
                 )
             }
             text = "wrote its token to \(path)"
-        } else if isOwn, isChanged {
+        } else if replacesOwnToken, isChanged {
             let problem = keepOld == nil ? "no longer works" : "will stop working"
             Terminal.printError("your old token \(problem): put the new one into the file in HOLDFAST_CONFIG")
         }
-        if let keepOld, hasNewToken || answer.changed != false {
+        if let keepOld, hasAccountChanged {
             text += "\nThe old token stays valid for \(keepOld.text)."
         }
         try self.output.print(

@@ -49,9 +49,12 @@ package struct DurationArgument: ExpressibleByArgument, Sendable, Hashable {
 
     package var defaultValueDescription: String { self.text }
 
-    /// The duration as text that `init(argument:)` accepts, such as `30s` or `1500ms`.
+    /// The duration as text that `init(argument:)` accepts, such as `10m`, `90s` or `1500ms`. It has the largest unit
+    /// that gives a whole number.
     package var text: String {
-        self.milliseconds % 1_000 == 0 ? "\(self.milliseconds / 1_000)s" : "\(self.milliseconds)ms"
+        let exactUnits = Self.units.filter { self.milliseconds != 0 && self.milliseconds.isMultiple(of: $0.value) }
+        guard let (unit, scale) = exactUnits.max(by: { $0.value < $1.value }) else { return "0s" }
+        return "\(self.milliseconds / scale)\(unit)"
     }
 
     private static let longest: Int64 = 31_536_000_000

@@ -20,8 +20,8 @@ import Testing
                 printf %064d 7 >token
                 for time in 0s 720h1ms; do fails 64 holdfast account rotate app --keep-old-for $time; done
                 holdfast account rotate app --keep-old-for 720h --token-file token --save app.json >confirmation
-                grep 'The old token stays valid for 2592000s' confirmation
-                holdfast account rotate app --keep-old-for 720h --token-file token | grep unchanged
+                grep 'The old token stays valid for 720h' confirmation
+                holdfast account rotate app --keep-old-for 720h --token-file token | tail -n 1 | grep unchanged
                 grep 'rotate the token of user-app (user), and to keep the old one for 2592000000 ms' 1/log
                 fails 64 holdfast account rotate app --keep-old-for 1h --save app.json 2>errors
                 grep 'is still valid' errors

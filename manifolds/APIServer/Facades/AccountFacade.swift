@@ -196,7 +196,7 @@ extension Accounts {
         guard !hasOldToken else {
             throw .notValid(
                 "the previous token of \(account.name) is still valid, and an account can keep only one old token:"
-                    + " wait until that token ends, or rotate without --keep-old-for, which ends all earlier tokens at once"
+                    + " wait until that token ends, or end it now with a rotation to the current token that keeps no old one"
             )
         }
         return keepingCurrentToken(for: milliseconds)
