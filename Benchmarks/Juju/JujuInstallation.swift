@@ -61,8 +61,8 @@ struct JujuInstallation {
                 let changed = before.subtracting(try await Self.tokens(models, admin)).count
                 return """
                     \(models) models, \(applications) applications and \(units.count) units, each with its own account and connection: a rolling restart changed \
-                    \(changed) of \(before.count) leaders. Reconnecting all units took \(Self.list(seconds)) s after the first, second and \
-                    third restart. The three controllers used \(Self.list(try await Self.memory(cluster))) MB of memory.
+                    \(changed) of \(before.count) leaders. The three restarts took \(Self.list(seconds)) s, each until all units had \
+                    reconnected. The three controllers used \(Self.list(try await Self.memory(cluster))) MB of memory.
                     """
             }
         }

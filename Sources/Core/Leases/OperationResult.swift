@@ -14,8 +14,10 @@ package struct Grant: Hashable, Sendable {
     /// For example, a client claims a lease in its session and later extends the session. If both results have the same
     /// version, the client still has the lease.
     package var sessionVersion: UInt64
-    /// Whether a pin keeps the lease from expiring. This can be true only in the result `held`. It is always false if a
-    /// controller has produced that result without applying a log entry.
+    /// Whether the lease is known to have a pin, which keeps it from expiring.
+    ///
+    /// Only the result `held` sets this flag. `false` does not prove that there is no pin: a controller can answer
+    /// `held` from its own copy of the state, without a log entry, and then does not set the flag.
     package var isPinned = false
 
     package init(holder: Holder, token: FencingToken, remainingMilliseconds: UInt64, sessionVersion: UInt64 = 0) {

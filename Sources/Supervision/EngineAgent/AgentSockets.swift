@@ -93,8 +93,10 @@ struct AgentSockets {
         return self.sockets(of: user, stack: folder).first(where: Self.isListening)
     }
 
-    /// Searches the running agents of other users, which only root can do. Returns the agent of the first folder in
-    /// `folders` that has one.
+    /// Finds a running agent of another user, which only root can do.
+    ///
+    /// An agent is identified by the folder of the stack file that it runs. This method tries each of `folders` in
+    /// turn, and returns the first agent that it finds.
     func agentOfOtherUser(stacks folders: [String?]) async -> (socket: String, user: uid_t, folder: String?)? {
         guard geteuid() == 0 else { return nil }
         func names(in path: String) -> [String] { (try? FileManager.default.contentsOfDirectory(atPath: path)) ?? [] }
