@@ -61,10 +61,14 @@ public final class LogSink: Sendable {
     /// The index of `level` in `Logger.Level.allCases`, because an `Atomic` cannot store the level itself.
     private let levelIndex: Atomic<Int>
 
-    /// Creates a sink for the program `identifier`.
+    /// Creates a sink for the log lines of a program.
     ///
-    /// - Parameter prepareForJournal: can change each line before it is sent to the journal, for example to add the
-    ///   metadata `message-id`. It runs on the sink's thread.
+    /// - Parameters:
+    ///   - identifier: the program's name in the log.
+    ///   - destination: where the sink writes the lines.
+    ///   - level: the lowest level that is logged. You can change it later.
+    ///   - prepareForJournal: can change each line before it is sent to the journal, for example to add the metadata
+    ///     `message-id`. It runs on the sink's thread.
     public init(
         identifier: String,
         destination: Destination,
