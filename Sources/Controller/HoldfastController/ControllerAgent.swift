@@ -74,8 +74,7 @@ extension ControllerAgent {
         setControl.set(self.control)
     }
 
-    /// Returns the controller's own manifolds, without those of plugins. docs/contributing/architecture.md describes
-    /// how to add one.
+    /// Returns the controller's own manifolds, without those of plugins. CONTRIBUTING.md describes how to add one.
     private static func graph(
         _ settings: Setting<ControllerConfiguration>,
         lastIdentity: LastIdentity,
