@@ -301,9 +301,9 @@ package struct LeaseHolding: Sendable {
                 break
             }
             let duration = isTooSlow ? self.terms.longestClaim : self.terms.claimDuration
-            // Join the lease's queue of candidates if the client waits for the lease, or if it does not claim directly.
-            // The second case exists because only a candidate's claim can have a priority. A client that does not wait
-            // leaves the queue again if the lease is held.
+            // A client that waits joins the lease's queue of candidates. So does a client whose terms rule out a direct
+            // claim, because only a candidate can have a priority. If that client does not wait and the lease is held,
+            // it leaves the queue again.
             request = .claim(duration, asCandidate: self.waiting != .zero || !self.terms.claimsDirectly)
             self.effectiveClaims += 1
             if duration >= self.terms.longestClaim { self.mayHaveLongGrant = true }

@@ -115,9 +115,9 @@ extension Simulation {
             if current.resolves != nil {
                 self.clients[index].unresolved = current.resolves
             } else {
-                // Count the operation as never applied. The lease state returns `expired` only if it has no result for
-                // the operation, although it would still have stored one. So no attempt was applied. When the state can
-                // no longer be sure of this, it returns `forgotten` instead.
+                // Count the operation as never applied. `expired` means that the lease state has no result for the
+                // operation, and that it cannot have deleted one yet. If it may have deleted the result, it returns
+                // `forgotten` instead.
                 self.report.totals[.never] += 1
                 try self.leases.reportedNever(current.operation.id, byState: true)
             }
