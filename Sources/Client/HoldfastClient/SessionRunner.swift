@@ -135,6 +135,10 @@ actor SessionRunner {
         }
         self.handle(.extended(.init(status, self.client.context)))
         if status.isRevoked { for held in self.held.withLock({ $0 }).values { held.markRevoked() } }
+        // The timer of a lease can fire before that of the session, so each lease needs the cause too.
+        if let failure = status.logInFailure {
+            for held in self.held.withLock({ $0 }).values { held.recordLogInFailure(failure) }
+        }
     }
 
     /// Marks all leases of the session as ended, and fails all claims. No revokes are sent, because the cluster frees

@@ -27,6 +27,31 @@ import Testing
         }
     }
 
+    @Test("a lease in a session names the failed log-in if it is lost because the account token has ended")
+    func lossAfterRotation() async throws {
+        try await Shell.with { shell in
+            try await shell.expect("holdfast account add app --role user --save app.json")
+            let client = try LeaseClient(.load(path: shell.path("app.json")))
+            let granted = Locked<HeldLease?>(nil)
+            let session = Task {
+                try await client.withSession(for: .seconds(10)) { session in
+                    let held = try await session.hold("db")
+                    granted.withLock { $0 = held }
+                    // Wait in a separate task, because the loss of the session cancels this one.
+                    return try await Task { try await held.untilLost() }.value
+                }
+            }
+            let held = try await eventually { granted.withLock { $0 } }
+            try await shell.expect("holdfast account rotate app --save new.json")
+            let expected = "could not be extended in time, because the login as user-app failed"
+            #expect(try await held.untilLost().contains(expected))
+            // The lease reports this reason if its own timer fires before that of the session.
+            #expect(held.expiryReason.contains(expected))
+            await client.close()
+            _ = await session.result
+        }
+    }
+
     @Test("simultaneous releases in a session send about one revoke each")
     func simultaneousReleases() async throws {
         try await TestCluster.withClient(size: 1) { client, cluster in
