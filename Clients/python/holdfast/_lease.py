@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import TypedDict
 
 from ._background import call_program, log, now
-from ._errors import LeaseLostError
+from ._errors import LeaseLostError, LoginError
 from ._threads import Flag, main_greenlet_starter, start_thread
 
 
@@ -57,7 +57,10 @@ class Lease:
         self.name, self.holder, self.token = name, holder, token
         self.lost, self.requested = Flag(), Flag()
         self._safe_until, self._grace = safe_until, grace
-        self._expiry_reason = "it could not be extended in time"
+        # Why the cluster no longer extends the lease. None unless it has said so.
+        self._revoke_reason: str | None = None
+        # None if no log-in has failed since the latest extension.
+        self._login_error: LoginError | None = None
         # The reasons for the end, and whether each is a release. The first one counts.
         self._ends: list[tuple[LeaseLostError, bool]] = []
         self._callbacks_finished: list[Flag] = []
@@ -100,6 +103,11 @@ class Lease:
     @property
     def _error(self) -> LeaseLostError | None:
         return self._ends[0][0] if self._ends else None
+
+    @property
+    def _expiry_reason(self) -> str:
+        cause = f", because the log-in failed: {error}" if (error := self._login_error) else ""
+        return self._revoke_reason or f"it could not be extended in time{cause}"
 
     @property
     def _is_released(self) -> bool:

@@ -12,7 +12,6 @@ from ._errors import (
     HoldfastError,
     LeaseHeldError,
     LoginError,
-    NotTrustedError,
     RequestError,
     TryAgainError,
     UnavailableError,
@@ -144,17 +143,17 @@ class Runner:
                     self._wait.cancel()
                 self._wait = spawn(self._wait_for(action))
             case Hold(_, safe_until) if self.lease:
-                self.lease._safe_until = safe_until
+                self.lease._safe_until, self.lease._login_error = safe_until, None
             case Hold(token, safe_until) if not self._has_result:
                 self.lease = Lease(self.name, self.identity["holder"], token, safe_until, self.holding.terms.grace)
                 log(logging.INFO, "holding the lease %s with token %d", self.name, token)
                 self._resolve(self.lease)
             case "report-revoking" if self.lease:
-                self.lease._expiry_reason = "an operator or a candidate with a higher priority has requested it"
+                self.lease._revoke_reason = "an operator or a candidate with a higher priority has requested it"
                 self.lease.requested.set()
             case "lose" if self.lease:
                 if self.lease.remaining:
-                    self.lease._expiry_reason = "it was revoked"
+                    self.lease._revoke_reason = "it was revoked"
                 self.lease._safe_until = 0
                 self.lease._end(self.lease._expiry_reason)
             case "give-up" if not self.holding.attempts:
@@ -243,7 +242,9 @@ class Runner:
         else:
             # A holder repeats the attempt after any error, because its configuration file may get a new token.
             # A waiting program does so too, if an earlier log-in has worked.
-            awaits_token = isinstance(result, (LoginError, NotTrustedError)) and self.controllers.current
+            awaits_token = isinstance(result, LoginError) and self.controllers.current
+            if self.lease and isinstance(result, LoginError):
+                self.lease._login_error = result
             if not awaits_token:
                 self._resolve(result)
             self._report(result)

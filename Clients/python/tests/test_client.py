@@ -90,6 +90,16 @@ def test_a_holder_reads_its_new_token(cluster, name, tmp_path):
     assert client.status(name).holder is None
 
 
+def test_a_holder_whose_token_has_ended_names_the_failed_log_in(cluster, name, tmp_path):
+    cluster.admin("account", "add", "ended", "--role", "user", "--save", tmp_path / "file")
+    with (
+        pytest.raises(holdfast.LeaseLostError, match="could not be extended in time, because the log-in failed"),
+        holdfast.Client(tmp_path / "file").lease(name, duration=10) as lease,
+    ):
+        cluster.admin("account", "rotate", "ended", "--save", tmp_path / "new")
+        lease.lost.wait()
+
+
 def test_a_waiting_lock_continues_while_its_token_is_replaced(cluster, name, tmp_path, caplog):
     caplog.set_level(logging.INFO)
     cluster.admin("account", "add", "standby", "--role", "user", "--save", tmp_path / "file")
