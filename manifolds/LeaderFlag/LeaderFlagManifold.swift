@@ -39,7 +39,7 @@ struct LeaderFlagWorker: Worker {
             let isServing = status.role == .leader && status.isServing
             if !isReady, isServing {
                 isReady = true
-                self.flag.term = status.term
+                self.flag.setTerm(status.term)
                 context.ready()
             } else if isReady, !isServing {
                 throw Verdict.bounce("this controller is no longer the leader")

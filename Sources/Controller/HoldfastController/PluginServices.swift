@@ -22,7 +22,7 @@ extension Manifold {
         // operations, so plugins can extend and release their leases while they stop.
         (leases.stopsFirst, programLeases.stopsFirst) = (true, true)
         return [
-            .computed(.leadership, needs: .leaderFlag) { (flag: LeaderFlag) in Leadership(term: flag.term) },
+            .computed(.leadership, needs: .leaderFlag) { flag in Leadership(term: flag.term) },
             leases, programLeases,
             .computed(.topics, needs: .peerLinks) { links in PluginTopics(topics: links.topics) },
             .constant(.metrics, metrics),

@@ -5,17 +5,20 @@ import HoldfastUtilities
 package struct LeaderFlag: Sendable, Hashable {
     private let box: Box
 
-    /// Creates a flag. `term` can be changed later.
+    /// Creates a flag. `setTerm` can change its term later.
     package init(term: UInt64) { self.box = Box(term: .init(term)) }
 
     /// The Raft term in which this controller is the leader.
     ///
     /// The worker `leader-flag` creates the flag with term 0. When this controller becomes the leader, the worker sets
     /// the term, and only then makes the flag available to other workers.
-    package var term: UInt64 {
-        get { self.box.term.withLock { $0 } }
-        nonmutating set { self.box.term.withLock { $0 = newValue } }
-    }
+    package var term: UInt64 { self.box.term.withLock { $0 } }
+
+    /// Changes `term` in all copies of this flag.
+    ///
+    /// This is not a setter, because Swift 6.3 cannot infer the argument's type in a start function of one expression
+    /// that reads a property with a nonmutating setter.
+    package func setTerm(_ term: UInt64) { self.box.term.withLock { $0 = term } }
 
     package static func == (left: LeaderFlag, right: LeaderFlag) -> Bool { left.term == right.term }
     package func hash(into hasher: inout Hasher) { hasher.combine(self.term) }
