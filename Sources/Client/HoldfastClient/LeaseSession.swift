@@ -169,7 +169,9 @@ public final class LeaseSession: Sendable {
         let result: Result<Value, any Error>
         do { result = .success(try await body(self)) } catch { result = .failure(error) }
         self.own.removeObserver(observer)
-        await self.runner.end(because: "the session has ended", isLoss: self.own.status.endReason != nil)
+        // A loss can cancel `body` before the observer has run. The leases must still get the reason for that loss.
+        if self.own.status.endReason != nil { await self.runner.sessionChanged() }
+        await self.runner.end(because: "the session has ended", isLoss: false)
         return try result.get()
     }
 }

@@ -37,8 +37,7 @@ import Testing
                 try await client.withSession(for: .seconds(10)) { session in
                     let held = try await session.hold("db")
                     granted.withLock { $0 = held }
-                    // Wait in a separate task, because the loss of the session cancels this one.
-                    return try await Task { try await held.untilLost() }.value
+                    try await held.untilLost()
                 }
             }
             let held = try await eventually { granted.withLock { $0 } }
