@@ -234,7 +234,9 @@ class Controllers:
         self.path, self.configuration = path, configuration
         self.current: Connection | None = None
         self._connecting: asyncio.Task[None] | None = None
-        self._connecting_since = self._next_warning = 0.0
+        self._connecting_since = 0.0
+        # Each kind of error has its own time, so that a rejected log-in does not hide a later outage.
+        self._next_warnings: dict[type[HoldfastError], float] = {}
         self._resolver: Resolver | None = None
         self._turn = random.randrange(len(configuration.controllers))
         # What the cluster has reported after the latest change of its members.
@@ -340,8 +342,8 @@ class Controllers:
             self._has_failed = True
             # One bad certificate is not a permanent problem if other controllers are only unreachable.
             error = min(errors, key=lambda each: [LoginError, UnavailableError, NotTrustedError].index(type(each)))
-            if now() > self._next_warning:
-                self._next_warning = now() + 60
+            if now() > self._next_warnings.get(type(error), 0):
+                self._next_warnings[type(error)] = now() + 60
                 log(logging.WARNING, "cannot connect to any controller: %s", error)
             raise error
         finally:

@@ -98,6 +98,8 @@ def test_a_holder_whose_token_has_ended_names_the_failed_log_in(cluster, name, t
     ):
         cluster.admin("account", "rotate", "ended", "--save", tmp_path / "new")
         lease.lost.wait()
+    # The client keeps trying to release the lease. Without the new token, it would log errors during later tests.
+    (tmp_path / "new").replace(tmp_path / "file")
 
 
 def test_a_waiting_lock_continues_while_its_token_is_replaced(cluster, name, tmp_path, caplog):
@@ -113,6 +115,20 @@ def test_a_waiting_lock_continues_while_its_token_is_replaced(cluster, name, tmp
             (tmp_path / "new").replace(tmp_path / "file")
         assert waiting.result()
     lock.release()
+
+
+def test_a_rejected_log_in_does_not_hide_the_warning_about_an_outage(cluster, network, name, caplog):
+    client = holdfast.Client(cluster.file_with(json.loads(network.file.read_text()) | {"token": "0" * 64}))
+    with pytest.raises(holdfast.LoginError):
+        client.status(name, timeout=60)
+    network.set("reset")
+
+    def has_warned():
+        with contextlib.suppress(holdfast.HoldfastError):
+            client.status(name, timeout=1)
+        return any("cannot connect" in each and "check the account" not in each for each in caplog.messages)
+
+    wait_for("a warning about the outage", has_warned)
 
 
 def test_the_client_reconnects_while_dns_fails(cluster, name, monkeypatch):
