@@ -75,6 +75,7 @@ struct JujuCommand: AsyncParsableCommand {
                 if self.quick { experiments[index].title += " (with a tenth of the load)" }
                 do { try await self.run(&experiments[index], children) } catch {
                     print("  \(error)")
+                    // The script load-report recognizes a failed run by the first words of this text.
                     experiments[index].outcome = "The experiment failed: \(error)"
                     await children.killAll()
                 }

@@ -16,8 +16,8 @@ package struct LeaderFlag: Sendable, Hashable {
 
     /// Changes `term` in all copies of this flag.
     ///
-    /// This is not a setter, because Swift 6.3 cannot infer the argument's type in a start function of one expression
-    /// that reads a property with a nonmutating setter.
+    /// If `term` had a nonmutating setter instead, Swift 6.3 could not infer the type of `flag` in a start function
+    /// such as `{ flag in Leadership(term: flag.term) }`.
     package func setTerm(_ term: UInt64) { self.box.term.withLock { $0 = term } }
 
     package static func == (left: LeaderFlag, right: LeaderFlag) -> Bool { left.term == right.term }
