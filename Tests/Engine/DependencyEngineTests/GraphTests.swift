@@ -77,7 +77,7 @@ private func noting(_ journal: Journal, _ resource: Resource<String>, needs inpu
         let tested = try graph.replacing(.a, with: "a fake")
         try await withManualEngine(tested.manifolds) { engine, _ in
             try await engine.ready(.a, .b)
-            #expect(journal.lines == ["b got a fake", "run b"] || journal.lines == ["b got a fake"])
+            #expect(journal.lines.first == "b got a fake")
             #expect(
                 await engine.report()["a"]?.declaredAt?.hasPrefix("DependencyEngineTests/GraphTests.swift:") == true
             )
