@@ -235,7 +235,7 @@ class Controllers:
         self.current: Connection | None = None
         self._connecting: asyncio.Task[None] | None = None
         self._connecting_since = 0.0
-        # Each kind of error has its own time, so that a rejected log-in does not hide a later outage.
+        # When the client may warn again, for each kind of error. So a rejected log-in does not hide a later outage.
         self._next_warnings: dict[type[HoldfastError], float] = {}
         self._resolver: Resolver | None = None
         self._turn = random.randrange(len(configuration.controllers))

@@ -57,7 +57,7 @@ class Lease:
         self.name, self.holder, self.token = name, holder, token
         self.lost, self.requested = Flag(), Flag()
         self._safe_until, self._grace = safe_until, grace
-        # Why the cluster no longer extends the lease. None unless it has said so.
+        # Set when the cluster reports that the lease was requested or revoked.
         self._revoke_reason: str | None = None
         # None if no log-in has failed since the latest extension.
         self._login_error: LoginError | None = None

@@ -169,7 +169,8 @@ public final class LeaseSession: Sendable {
         let result: Result<Value, any Error>
         do { result = .success(try await body(self)) } catch { result = .failure(error) }
         self.own.removeObserver(observer)
-        // A loss can cancel `body` before the observer has run. The leases must still get the reason for that loss.
+        // If the session was lost, `body` may have returned before the observer has told the runner. Tell the runner
+        // now, so that the leases report why the session was lost.
         if self.own.status.endReason != nil { await self.runner.sessionChanged() }
         await self.runner.end(because: "the session has ended", isLoss: false)
         return try result.get()

@@ -135,7 +135,8 @@ actor SessionRunner {
         }
         self.handle(.extended(.init(status, self.client.context)))
         if status.isRevoked { for held in self.held.withLock({ $0 }).values { held.markRevoked() } }
-        // The timer of a lease can fire before that of the session, so each lease needs the cause too.
+        // Each lease has its own expiry timer, which can fire before the session's. Copy the failed log-in to the
+        // leases, so that they can name it as the cause of their loss.
         if let failure = status.logInFailure {
             for held in self.held.withLock({ $0 }).values { held.recordLogInFailure(failure) }
         }

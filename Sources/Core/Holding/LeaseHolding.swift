@@ -301,9 +301,9 @@ package struct LeaseHolding: Sendable {
                 break
             }
             let duration = isTooSlow ? self.terms.longestClaim : self.terms.claimDuration
-            // A client that waits joins the lease's queue of candidates. So does a client whose terms rule out a direct
-            // claim, because only a candidate can have a priority. If that client does not wait and the lease is held,
-            // it leaves the queue again.
+            // The client joins the lease's queue of candidates if it waits for the lease. It also joins if
+            // `claimsDirectly` is false, for example because it has a priority, which only candidates can have. If the
+            // lease is held, a client that does not wait leaves the queue again.
             request = .claim(duration, asCandidate: self.waiting != .zero || !self.terms.claimsDirectly)
             self.effectiveClaims += 1
             if duration >= self.terms.longestClaim { self.mayHaveLongGrant = true }

@@ -44,7 +44,7 @@ import Testing
             try await shell.expect("holdfast account rotate app --save new.json")
             let expected = "could not be extended in time, because the login as user-app failed"
             #expect(try await held.untilLost().contains(expected))
-            // The lease reports this reason if its own timer fires before that of the session.
+            // `untilLost` has returned either the session's reason or the lease's own. Check the lease's own too.
             #expect(held.expiryReason.contains(expected))
             await client.close()
             _ = await session.result
