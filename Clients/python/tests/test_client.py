@@ -102,6 +102,15 @@ def test_a_holder_whose_token_has_ended_names_the_failed_log_in(cluster, name, t
     (tmp_path / "new").replace(tmp_path / "file")
 
 
+def test_a_holder_forgets_a_failed_log_in_when_it_has_read_its_new_token(cluster, name, tmp_path):
+    cluster.admin("account", "add", "late", "--role", "user", "--save", tmp_path / "file")
+    with holdfast.Client(tmp_path / "file").lease(name) as lease:
+        cluster.admin("account", "rotate", "late", "--save", tmp_path / "new")
+        wait_for("a log-in fails", lambda: "log-in" in lease._expiry_reason)
+        (tmp_path / "new").replace(tmp_path / "file")
+        wait_for("the lease is extended", lambda: "log-in" not in lease._expiry_reason)
+
+
 def test_a_waiting_lock_continues_while_its_token_is_replaced(cluster, name, tmp_path, caplog):
     caplog.set_level(logging.INFO)
     cluster.admin("account", "add", "standby", "--role", "user", "--save", tmp_path / "file")

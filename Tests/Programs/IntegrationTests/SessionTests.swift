@@ -51,6 +51,31 @@ import Testing
         }
     }
 
+    @Test("a lease in a session forgets a failed log-in when the client has received its new account token")
+    func recoveryAfterRotation() async throws {
+        try await Shell.with { shell in
+            try await shell.expect("holdfast account add app --role user --save app.json")
+            let client = try LeaseClient(.load(path: shell.path("app.json")))
+            let granted = Locked<HeldLease?>(nil)
+            let session = Task {
+                try await client.withSession { session in
+                    let held = try await session.hold("db")
+                    granted.withLock { $0 = held }
+                    try await held.untilLost()
+                }
+            }
+            let held = try await eventually { granted.withLock { $0 } }
+            try await shell.expect("holdfast account rotate app --save new.json")
+            try await eventually("a log-in fails") { held.expiryReason.contains("login") }
+            try await client.update(.load(path: shell.path("new.json")))
+            try await eventually("the lease is extended") { !held.expiryReason.contains("login") }
+            #expect(held.isSafe)
+            session.cancel()
+            _ = await session.result
+            await client.close()
+        }
+    }
+
     @Test("simultaneous releases in a session send about one revoke each")
     func simultaneousReleases() async throws {
         try await TestCluster.withClient(size: 1) { client, cluster in
