@@ -64,12 +64,12 @@ struct EngineBenchmark {
         let begun = clock.now
         try await engine.install(manifolds)
         let running = Task { try await engine.run() }
-        try await engine.settled()
+        try await engine.runner.settled()
         let started = clock.now - begun
         try await Self.check(engine, startCount: 1)
         let bounced = try await clock.measure {
             try await engine.bounce(Self.name(0))
-            try await engine.settled()
+            try await engine.runner.settled()
         }
         let reported = await clock.measure { _ = await engine.report() }
         try await Self.check(engine, startCount: 2)
@@ -90,7 +90,7 @@ struct EngineBenchmark {
         let engine = Engine(logger: Self.logger)
         try await engine.install(Self.manifolds(size, kind))
         let running = Task { try await engine.run() }
-        try await engine.settled()
+        try await engine.runner.settled()
         try await Self.check(engine, startCount: 1)
         let after = try EngineMemory.residentBytes()
         engine.shutdown()

@@ -62,7 +62,7 @@ private struct ControllerProcess: Supervised {
         let role =
             raft.role == .leader
             ? "leader of term \(raft.term)" : raft.leader.map { "following controller \($0.id) in term \(raft.term)" }
-        var health = await self.control.engine.health(report, essential: [], plugins: self.control.plugins)
+        var health = await self.control.engine.runner.health(report, essential: [], plugins: self.control.plugins)
         let outages = await self.control.engine.currentValue(of: .health)?.current.outages ?? []
         let controller = ControllerHealth(raft: raft, outages: outages)
         let activity =

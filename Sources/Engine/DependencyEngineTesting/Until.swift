@@ -14,14 +14,14 @@ public func until(_ engine: Engine, within limit: Duration? = nil, _ condition: 
 {
     let (changes, continuation) = AsyncThrowingStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
     let forwarding = Task {
-        for await _ in engine.changes() { continuation.yield() }
+        for await _ in engine.runner.changes() { continuation.yield() }
         continuation.finish()
     }
     defer { forwarding.cancel() }
     let timer = Task {
-        let standard = await engine.testWaitLimit ?? .seconds(45)
+        let standard = await engine.runner.testWaitLimit ?? .seconds(45)
         try await Task.sleep(for: limit ?? standard)
-        continuation.finish(throwing: await engine.timeoutError)
+        continuation.finish(throwing: await engine.runner.timeoutError)
     }
     defer { timer.cancel() }
     var iterator = changes.makeAsyncIterator()

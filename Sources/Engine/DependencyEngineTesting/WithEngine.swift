@@ -28,9 +28,9 @@ public func withEngine<Result>(
 ) async throws -> Result {
     if let problem = configuration.problem { throw EngineError.badConfiguration(problem) }
     let engine = Engine(configuration: configuration, logger: logger, clock: clock ?? ContinuousClock())
-    await engine.limitWaits(to: waitLimit)
+    await engine.runner.limitWaits(to: waitLimit)
     try await engine.install(graph)
-    let events = engine.observe(capacity: .max)
+    let events = engine.runner.observe(capacity: .max)
     let run = Task { try await engine.run() }
     let unexpected = Locked<EngineError?>(nil)
     let watching = Task {

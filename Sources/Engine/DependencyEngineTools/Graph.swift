@@ -14,7 +14,7 @@ extension Engine {
     /// Draws the graph with the current states of the manifolds. The drawing is created outside the engine's actor, so
     /// it does not delay the engine.
     @concurrent
-    public nonisolated func graph(_ format: GraphFormat) async -> String {
+    public func graph(_ format: GraphFormat) async -> String {
         await self.report().graph(format)
     }
 }

@@ -11,8 +11,8 @@ extension Engine {
     ///
     /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix.
     @concurrent
-    public nonisolated func impact(_ name: String) async throws(EngineError) -> Impact {
-        let (machine, now) = await self.snapshot()
+    public func impact(_ name: String) async throws(EngineError) -> Impact {
+        let (machine, now) = await self.runner.snapshot()
         return try machine.impact(of: name, now: now)
     }
 }

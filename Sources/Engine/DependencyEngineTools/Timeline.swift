@@ -6,8 +6,8 @@ extension Engine {
     ///
     /// The result is created from a copy of the engine's state, so it does not delay the engine.
     @concurrent
-    public nonisolated func timeline() async -> Timeline {
-        let (machine, now) = await self.snapshot()
+    public func timeline() async -> Timeline {
+        let (machine, now) = await self.runner.snapshot()
         return TimelineBuilder(machine).timeline(now: now)
     }
 }

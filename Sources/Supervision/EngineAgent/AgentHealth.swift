@@ -27,7 +27,7 @@ extension AgentHealth {
     package init(notReady summary: String) { self.init(isReady: false, isHealthy: false, summary: summary) }
 }
 
-extension Engine {
+extension EngineRunner {
     /// Determines the health of the agent from a report.
     ///
     /// - Parameter essential: the agent's own essential workers; see `Agent.essentialWorkers`.

@@ -90,7 +90,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         // the agent's health.
         let unused = contents?.hasLeasedProgram == true ? nil : Resource<any ProgramLeases>.programLeases.name
         let needed = own.filter { $0.name != unused }
-        let changes = try await engine.reload(needed.adding { contents?.graph ?? Graph() }) {
+        let changes = try await engine.runner.reload(needed.adding { contents?.graph ?? Graph() }) {
             loaded.withLock { $0 = settings }
         }
         if let contents { self.control.plugins?.commit(contents) }

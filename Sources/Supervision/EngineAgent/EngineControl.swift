@@ -86,7 +86,7 @@ package struct EngineControl: Sendable {
             let explanation = try await self.engine.why(name)
             let crash = self.faults?.lastCrash(of: explanation).map { "\n\($0)" } ?? ""
             return try encoder.encode(
-                Why(explanation: explanation, text: await self.engine.text(of: explanation) + crash)
+                Why(explanation: explanation, text: await self.engine.runner.text(of: explanation) + crash)
             )
         case .impact:
             let impact = try await self.engine.impact(name)
@@ -120,7 +120,7 @@ package struct EngineControl: Sendable {
                 )
             }
             let why = try await self.engine.why(name)
-            let isPrefix = try await self.engine.names(matching: name) != [name]
+            let isPrefix = try await self.engine.runner.names(matching: name) != [name]
             guard [.starting, .started, .ready].contains(why.state) || isPrefix && why.state == .waiting else {
                 throw Failure(
                     code: "try again",
@@ -138,7 +138,7 @@ package struct EngineControl: Sendable {
             guard let number = signalNumber(named: request.signal?.uppercased() ?? "") else {
                 throw Failure.notValid("cannot send this signal: use a name such as HUP or SIGUSR1")
             }
-            guard try await self.engine.signalSenders(of: name).map({ $0(number) }).contains(true) else {
+            guard try await self.engine.runner.signalSenders(of: name).map({ $0(number) }).contains(true) else {
                 throw Failure(
                     code: "not found",
                     message:
@@ -162,7 +162,7 @@ package struct EngineControl: Sendable {
     /// Saves that an operator has parked or resumed a worker, so that this still applies after the agent restarts.
     /// Returns false if writing to the disk fails.
     private func save(_ request: OperatorRequest, _ name: String) async throws -> Bool {
-        let names = try await self.engine.savedParks(changedBy: request, name: name)
+        let names = try await self.engine.runner.savedParks(changedBy: request, name: name)
         guard let faults = self.faults, !names.isEmpty else { return true }
         return await Task(executorPreference: Engine.threads) {
             faults.update { record in

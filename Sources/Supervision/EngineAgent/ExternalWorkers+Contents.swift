@@ -89,7 +89,7 @@ extension ExternalWorkers {
                 }
             }.sorted()
             await self.rejectConflicts { versions in
-                await engine.problem(reloading: own.adding { Self.graph(of: versions) })
+                await engine.runner.problem(reloading: own.adding { Self.graph(of: versions) })
             }
             try self.requireWholeStack()
         }

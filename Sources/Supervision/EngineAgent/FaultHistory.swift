@@ -33,7 +33,7 @@ package struct FaultHistory: Sendable {
         }
         self.readCrash(from: "\(directory)/last-crash")
         holdfast_attribute_crashes("\(directory)/last-crash")
-        await engine.parkOnInstall(self.parkReason)
+        await engine.runner.parkOnInstall(self.parkReason)
     }
 
     var current: FaultRecord { self.record.withLock { $0 } }

@@ -89,7 +89,7 @@ struct GraphAgent<Program: Agent>: Supervised {
     }
 
     func status(_ report: EngineReport) async -> AgentHealth {
-        await self.control.engine.health(
+        await self.control.engine.runner.health(
             report,
             essential: Program.essentialWorkers,
             plugins: self.control.plugins

@@ -42,7 +42,7 @@ struct MonitorPages: Sendable {
             let format = MetricsFormat(accept: request.headers["accept"].joined(separator: ","))
             return (.ok, format.rawValue, self.metrics.text(format: format))
         case "/health":
-            let health = await self.engine.health(
+            let health = await self.engine.runner.health(
                 self.engine.report(),
                 essential: self.essentialWorkers,
                 plugins: self.plugins
@@ -59,7 +59,7 @@ struct MonitorPages: Sendable {
 
     private func workers(focus: String?) async throws -> String {
         let all = await focus == nil ? self.engine.report() : self.engine.detailedReport(within: .seconds(1))
-        let health = await self.engine.health(all, essential: self.essentialWorkers, plugins: self.plugins)
+        let health = await self.engine.runner.health(all, essential: self.essentialWorkers, plugins: self.plugins)
         var (report, explanation) = (all.foldingPrefixes(except: focus), "")
         // Explain the state of the selected worker. Skip this if the name ends with a slash. Such a name is a prefix,
         // whose workers the overview normally folds into one row, and its page only unfolds that row.

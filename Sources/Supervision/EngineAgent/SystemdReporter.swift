@@ -110,7 +110,7 @@ struct SystemdReporter: Sendable {
     }
 
     private func reportStop() async throws {
-        for await _ in self.engine.changes() {
+        for await _ in self.engine.runner.changes() {
             self.changes.continuation.yield()
             if await ![.idle, .running].contains(self.engine.state) { break }
         }
@@ -118,7 +118,7 @@ struct SystemdReporter: Sendable {
         var progress = self.stackProgress
         while true {
             try await self.engine.clock.sleep(for: .seconds(1))
-            let (names, running) = await (self.engine.endingWorkers, self.engine.runningPrograms)
+            let (names, running) = await (self.engine.runner.endingWorkers, self.engine.runner.runningPrograms)
             progress?.logStop(
                 awaiting: names.filter(running.contains),
                 running: running,

@@ -53,7 +53,7 @@ private struct Talking: ReportingWorker {
             let asking = Task { await engine.detailedReport(within: .seconds(2)) }
             await journal.wait(for: "asked")
             try await engine.bounce("quick")
-            try await engine.settled()
+            try await engine.runner.settled()
             clock.advance(by: .seconds(2))
             let report = await asking.value
             #expect(report["slow"]?.details == nil)

@@ -68,7 +68,7 @@ private final class Canary: Sendable {
         try await withManualEngine([insider]) { engine, _ in
             await journal.wait(for: "run c")
             try await engine.uninstall("insider")
-            try await engine.settled()
+            try await engine.runner.settled()
             #expect(await engine.report()["c"]?.state == .ready)
         }
         #expect(journal.ends.suffix(3) == ["end c", "end b", "end a"])

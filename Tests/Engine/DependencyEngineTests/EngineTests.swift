@@ -87,7 +87,7 @@ import Testing
         .readiness(.signalled)
         let user = Manifold("user", needs: .a) { _ in Recording(name: "user", journal: journal) }
         try await withManualEngine([flag, user]) { engine, _ in
-            try await engine.settled()
+            try await engine.runner.settled()
             let report = await engine.report()
             #expect(report["user"]?.state == .waiting)
             #expect([.started, .starting].contains(report["a"]?.state))
@@ -111,7 +111,7 @@ import Testing
             await journal.wait(for: "start")
             try await engine.park("x")
             gate.open()
-            try await engine.settled()
+            try await engine.runner.settled()
             #expect(await engine.report()["x"]?.state == .parked)
         }
         #expect(journal.lines == ["start", "run asked true cancelled false"])
@@ -137,7 +137,7 @@ import Testing
             clock.advance(by: .seconds(10))
             await journal.wait(for: "cancelled")
             clock.advance(by: .seconds(5))
-            try await engine.settled()
+            try await engine.runner.settled()
             #expect(await engine.report()["deaf"]?.abandoned == 1)
             try await engine.resume("deaf")
             await journal.wait(for: "run", count: 2)
@@ -208,7 +208,7 @@ import Testing
             try await engine.install(recordingChain(journal))
             try await engine.ready(["a", "b", "c"])
             try await engine.uninstall("b")
-            try await engine.settled()
+            try await engine.runner.settled()
             let report = await engine.report()
             #expect(report["b"]?.state == .unknown)
             #expect(report["c"]?.reason == "waits for b")
@@ -223,7 +223,7 @@ import Testing
         try await withManualEngine(recordingChain(journal).map { $0.restart(.exact()) }) { engine, clock in
             try await engine.ready(["c"])
             try await engine.fail("a", Broken())
-            try await engine.settled()
+            try await engine.runner.settled()
             #expect(await engine.report()["a"]?.lastError == "broken")
             clock.advance(by: .seconds(1))
             await journal.wait(for: "run c", count: 2)
@@ -348,6 +348,6 @@ import Testing
         try await run.value
         await #expect(throws: EngineError.self) { try await waiting.value }
         await #expect(throws: EngineError.self) { try await engine.ready(["a"]) }
-        try await engine.settled()
+        try await engine.runner.settled()
     }
 }

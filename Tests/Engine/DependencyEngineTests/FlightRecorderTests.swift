@@ -168,11 +168,11 @@ import Testing
 
     /// Waits until the engine has recorded at least `lines` log lines of the manifold `name`.
     private static func untilRecorded(_ engine: Engine, _ name: String, lines: Int) async {
-        while await engine.recordedLines(of: name) < lines && !Task.isCancelled { await Task.yield() }
+        while await engine.runner.recordedLines(of: name) < lines && !Task.isCancelled { await Task.yield() }
     }
 }
 
-extension Engine {
+extension EngineRunner {
     fileprivate func recordedLines(of name: String) -> Int {
         self.machine.ids[name].flatMap { self.slots[$0].handle?.log.recordedLines } ?? 0
     }

@@ -140,10 +140,10 @@ private func noting(_ journal: Journal, _ resource: Resource<String>, needs inpu
             noting(journal, .c, needs: .b)
         }
         try await withManualEngine { engine, _ in
-            _ = try await engine.reload(graph) {}
+            _ = try await engine.runner.reload(graph) {}
             try await engine.ready(.a, .b, .c)
-            _ = try await engine.reload([.constant(.a, "new"), graph.manifolds[1]]) {}
-            try await engine.settled()
+            _ = try await engine.runner.reload([.constant(.a, "new"), graph.manifolds[1]]) {}
+            try await engine.runner.settled()
             #expect(await engine.report().manifolds.map(\.name) == ["a", "b"])
             try await engine.ready(.a, .b)
             #expect(journal.lines.filter { $0.contains("got") } == ["b got old", "c got b", "b got new"])

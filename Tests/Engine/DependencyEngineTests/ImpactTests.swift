@@ -153,7 +153,7 @@ import Testing
     @Test("an impact is available only for installed manifolds")
     func engine() async throws {
         try await withManualEngine(recordingChain(Journal())) { engine, _ in
-            try await engine.settled()
+            try await engine.runner.settled()
             let impact = try await engine.impact("b")
             #expect(self.names(impact.stops) == [["c"], ["b"]])
             await #expect(throws: EngineError.self) { try await engine.impact("nobody") }

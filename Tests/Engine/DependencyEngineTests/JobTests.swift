@@ -72,7 +72,7 @@ private final class Token: Sendable {
             gate.open()
             await journal.wait(for: "run server")
             clock.advance(by: .seconds(3600))
-            try await engine.settled()
+            try await engine.runner.settled()
             #expect(await engine.report().manifolds.allSatisfy { $0.state == .ready && $0.generation == 1 })
         }
         #expect(journal.lines == ["migration begins", "migration ends", "run server", "end server"])
@@ -93,7 +93,7 @@ private final class Token: Sendable {
             await journal.wait(for: "run result of a1")
             try await engine.bounce(.a)
             try await until(engine) { $0["a"]?.generation == 2 && $0["a"]?.state == .ready }
-            try await engine.settled()
+            try await engine.runner.settled()
             #expect(await engine.report()["b"]?.generation == 1)
             #expect(await engine.report()["user"]?.generation == 1)
         }

@@ -73,7 +73,7 @@ private final class FlagWorker: Worker {
             clock.advance(by: .seconds(1))
             await elections.set(leading: false)
             await journal.wait(for: "end user in term 1")
-            try await engine.settled()
+            try await engine.runner.settled()
             #expect(await engine.report()["user"]?.state == .waiting)
             await elections.set(leading: true)
             await journal.wait(for: "run user in term 2")

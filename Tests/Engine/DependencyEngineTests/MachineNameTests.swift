@@ -146,12 +146,12 @@ import Testing
         let journal = Journal()
         try await withManualEngine([self.signalling("old", contexts, journal)]) { engine, _ in
             await journal.wait(for: "run old")
-            let index = await engine.index(of: "old")
+            let index = await engine.runner.index(of: "old")
             try await engine.uninstall("old")
             try await until(engine) { $0["old"] == nil }
             try await engine.install([self.signalling("new", contexts, journal)])
             await journal.wait(for: "run new")
-            #expect(await engine.index(of: "new") == index)
+            #expect(await engine.runner.index(of: "new") == index)
             let (old, new) = contexts.withLock { ($0[0], $0[1]) }
             #expect(old.generation == new.generation)
             old.ready()
@@ -162,6 +162,6 @@ import Testing
     }
 }
 
-extension Engine {
+extension EngineRunner {
     fileprivate func index(of name: String) -> ManifoldID? { self.machine.ids[name] }
 }

@@ -130,16 +130,16 @@ import Testing
         let engine = Engine(metrics: factory, clock: ManualClock())
         try await engine.install(recordingChain(Journal()))
         let run = Task { try await engine.run() }
-        try await engine.settled()
+        try await engine.runner.settled()
         engine.shutdown()
         try await run.value
         for name in ["a", "b", "c"] {
             #expect(try factory.expectCounter("engine_starts", [("manifold", name)]).totalValue == 1)
         }
-        #expect(await Engine().hasMetrics == false)
+        #expect(await Engine().runner.hasMetrics == false)
     }
 }
 
-extension Engine {
+extension EngineRunner {
     fileprivate var hasMetrics: Bool { self.metrics != nil }
 }

@@ -170,7 +170,7 @@ private struct Serving: Service {
             await journal.wait(for: "try ended, cancelled true")
             await journal.wait(for: "end a")
             clock.advance(by: .seconds(100))
-            try await engine.settled()
+            try await engine.runner.settled()
             #expect(journal.count("try") == 1)
             #expect(await engine.report()["a"]?.failureCount == 0)
         }

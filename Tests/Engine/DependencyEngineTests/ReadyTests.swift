@@ -12,7 +12,7 @@ import Testing
         within limit: Duration? = nil
     ) async -> Task<Void, any Error> {
         let waiting = Task { try await engine.ready([name], within: limit) }
-        while await !engine.hasWaiters && !Task.isCancelled { await Task.yield() }
+        while await !engine.runner.hasWaiters && !Task.isCancelled { await Task.yield() }
         return waiting
     }
 
@@ -41,10 +41,10 @@ import Testing
             }
         }
         try await withManualEngine { engine, _ in
-            _ = try await engine.reload([cache, web]) {}
+            _ = try await engine.runner.reload([cache, web]) {}
             try await engine.ready(["web"])
             let new = Graph { Manifold("web") { ClosureWorker { await $0.stop.wait() } } }
-            _ = try await engine.reload(new) {}
+            _ = try await engine.runner.reload(new) {}
             let waiting = await self.wait(for: "web", in: engine)
             letOldEnd()
             try await waiting.value
@@ -213,6 +213,6 @@ import Testing
     }
 }
 
-extension Engine {
+extension EngineRunner {
     fileprivate var hasWaiters: Bool { !self.waiters.isEmpty }
 }

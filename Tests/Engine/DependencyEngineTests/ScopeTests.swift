@@ -18,7 +18,7 @@ import Testing
         await #expect(throws: InstallError.prefixInUse("north", declaration: "at run time (First.swift:1)")) {
             try await engine.install(first.adding { self.tenant("north") })
         }
-        _ = try await engine.reload(first.ofPlugin("Mail")) {}
+        _ = try await engine.runner.reload(first.ofPlugin("Mail")) {}
         let conflict = InstallError.prefixInUse("north", declaration: "by the plugin Mail (First.swift:1)")
         await #expect(throws: conflict) { try await engine.install(self.tenant("north")) }
         await #expect(throws: conflict) { try await engine.install([.constant(.a.under("north"), "")]) }
@@ -72,10 +72,10 @@ import Testing
     @Test("a saved park of a prefix applies before its workers start")
     func savedPark() async throws {
         try await withEngine { engine in
-            await engine.parkOnInstall { name, _ in name == "t/north/" ? "saved" : nil }
+            await engine.runner.parkOnInstall { name, _ in name == "t/north/" ? "saved" : nil }
             try await engine.install(self.tenant("t/north").ofPlugin("Mail"))
             #expect(await engine.report().manifolds.allSatisfy { $0.state == .parked && $0.generation == 0 })
-            #expect(try await engine.savedParks(changedBy: .resume, name: "t/north") == ["t/north/"])
+            #expect(try await engine.runner.savedParks(changedBy: .resume, name: "t/north") == ["t/north/"])
         }
     }
 

@@ -110,7 +110,7 @@ private struct Undeclared: Input {
     func empty() async throws {
         try await withManualEngine { engine, _ in
             try await engine.install([])
-            try await engine.settled()
+            try await engine.runner.settled()
             #expect(await engine.report().manifolds.isEmpty)
             #expect(await engine.report().state == .running)
         }

@@ -41,7 +41,7 @@ import Testing
             // Run this task on the worker threads, in parallel with the engine's thread. The engine can then process
             // the shutdown between any two steps of `run`.
             let run = Task(executorPreference: WorkerThreads.shared) { try await engine.run() }
-            try await engine.settled()
+            try await engine.runner.settled()
             engine.shutdown()
             try await run.value
         }

@@ -223,7 +223,7 @@ import Testing
     @Test("a running engine returns its timeline")
     func engine() async throws {
         try await withManualEngine(recordingChain(Journal())) { engine, _ in
-            try await engine.settled()
+            try await engine.runner.settled()
             let timeline = await engine.timeline()
             #expect(timeline.rows.map(\.name) == ["a", "b", "c"])
             #expect(timeline.start?.steps.map(\.name) == ["a", "b", "c"])

@@ -115,7 +115,7 @@ import Testing
 
         try await engine.fail("apiserver", Fault())
         try await client.closeFuture.get()
-        try await engine.settled()
+        try await engine.runner.settled()
         try await engine.ready(["apiserver"])
         let next = try await self.connect(agent, port: port)
         let status = try await next.call(facade: "Cluster", version: 1, method: "Status")
@@ -139,7 +139,7 @@ import Testing
         let engine = Engine(logger: logger)
         try await engine.install([.apiServer(options)])
         let running = Task { try await engine.run() }
-        try await engine.settled()
+        try await engine.runner.settled()
         #expect(try await engine.why("apiserver").reason == "waits for identity")
         try await engine.install([Self.fake(.identity, agent.identity)])
         try await engine.ready(["apiserver"])

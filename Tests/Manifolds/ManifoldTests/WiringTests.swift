@@ -71,7 +71,7 @@ import Testing
         try await engine.ready(names + ["apiserver"])
         for name in names {
             try await engine.fail(name, Fault())
-            try await engine.settled()
+            try await engine.runner.settled()
             try await engine.ready(names)
         }
         let apiServer = try #require(await engine.report().manifolds.first { $0.name == "apiserver" })

@@ -34,7 +34,7 @@ import Testing
                 case (.byItself, .leadership): _ = try await client.revoke("db", force: true, timeout: .seconds(60))
                 case (.byItself, .worker), (.byItself, .job): self.stopWork.withLock { $0 }?()
                 case (.byItself, _):
-                    try await eventually { try await engine.signalSenders(of: "tested").first?(15) == true }
+                    try await eventually { try await engine.runner.signalSenders(of: "tested").first?(15) == true }
                 }
                 try await eventually("the \(kind) is released after the end \(end)") {
                     self.references.withLock { $0[round].object == nil }

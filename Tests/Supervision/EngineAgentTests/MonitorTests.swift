@@ -10,7 +10,7 @@ import Testing
 func monitorPages(essential: [String]?) async throws {
     let bad = Manifold("bad") { () -> ClosureWorker in throw ConfigurationError("<script>") }
     try await withEngine([.constant(Resource<Int>("good"), 1), bad], clock: ManualClock(), failing: ["*"]) { engine in
-        try await engine.settled()
+        try await engine.runner.settled()
         let pages = MonitorPages(
             name: "shop",
             essentialWorkers: essential,
@@ -43,7 +43,7 @@ func healthyStandby() async throws {
     ]
     try await withEngine(Graph(manifolds)) { engine in
         try await until(engine) { $0["c"]?.standby == true }
-        let health = await engine.health(engine.report(), essential: nil)
+        let health = await engine.runner.health(engine.report(), essential: nil)
         #expect(health.isReady && health.text == "0 of 3 workers are ready, 3 on standby")
     }
 }
@@ -56,8 +56,8 @@ func endedWorker() async throws {
         failing: ["consumer"]
     ) { engine in
         try await until(engine) { $0["consumer"]?.state == .backingOff && $0["import"]?.state == .ready }
-        #expect(await !engine.health(engine.report(), essential: nil).isReady)
-        #expect(await engine.health(engine.report(), essential: ["import"]).isReady)
+        #expect(await !engine.runner.health(engine.report(), essential: nil).isReady)
+        #expect(await engine.runner.health(engine.report(), essential: ["import"]).isReady)
     }
 }
 
@@ -66,8 +66,8 @@ func idleHealth() async throws {
     struct Broken: Error {}
     try await withEngine([.job("import") { throw Broken() }], clock: ManualClock(), failing: ["import"]) { engine in
         try await until(engine) { $0["import"]?.state == .backingOff }
-        #expect(await engine.health(engine.report(), essential: nil).changesWithTime)
+        #expect(await engine.runner.health(engine.report(), essential: nil).changesWithTime)
         try await engine.park("import")
-        #expect(await !engine.health(engine.report(), essential: nil).changesWithTime)
+        #expect(await !engine.runner.health(engine.report(), essential: nil).changesWithTime)
     }
 }

@@ -34,7 +34,7 @@ import Testing
             try await engine.ready(["job"])
             if let text { try write(text) } else { unlink("\(directory)/holdfast.yaml") }
             _ = try await agent.reload(settings)
-            try await engine.settled()
+            try await engine.runner.settled()
             return (await engine.report()["job"]?.generation, agent.control.plugins?.rejections ?? [])
         }
     }

@@ -9,14 +9,14 @@ extension Engine {
     ///
     /// - Throws: `InstallError` if the graph is not valid, or if one of its names or prefixes is in use. Nothing is
     ///   added then.
-    public func install(_ graph: Graph) throws(InstallError) {
-        self.apply(try self.machine.plan(installing: graph, owner: .runTime))
+    public func install(_ graph: Graph) async throws(InstallError) {
+        try await self.runner.install(graph, owner: .runTime)
     }
 
     /// Adds a graph that consists of these manifolds.
     ///
     /// - Throws: `InstallError`, like the method that takes a `Graph`.
-    public func install(_ manifolds: [Manifold]) throws(InstallError) { try self.install(Graph(manifolds)) }
+    public func install(_ manifolds: [Manifold]) async throws(InstallError) { try await self.install(Graph(manifolds)) }
 
     /// Installs the manifolds of `graph` under a name prefix, such as `tenants/north`. If the prefix is already
     /// installed, adds, removes and restarts its workers so that they match `graph`. Does not wait for the workers.
@@ -29,13 +29,13 @@ extension Engine {
     ///
     /// - Throws: `InstallError`, or the error of `graph`. Nothing is changed then.
     @discardableResult
-    public nonisolated func update(
+    public func update(
         prefix: String,
         fileID: StaticString = #fileID,
         line: UInt = #line,
         @GraphBuilder _ graph: () throws -> Graph
     ) async throws -> GraphChanges {
-        try await self.update(prefix, to: Graph(prefix: prefix, fileID: fileID, line: line, graph))
+        try await self.runner.update(prefix, to: Graph(prefix: prefix, fileID: fileID, line: line, graph))
     }
 
     /// Updates a prefix that has a single manifold. This overload is needed because Swift can skip the result builder
@@ -43,17 +43,13 @@ extension Engine {
     ///
     /// - Throws: `InstallError`, or the error of `manifold`. Nothing is changed then.
     @_documentation(visibility: internal) @_disfavoredOverload @discardableResult
-    public nonisolated func update(
+    public func update(
         prefix: String,
         fileID: StaticString = #fileID,
         line: UInt = #line,
         _ manifold: () throws -> Manifold
     ) async throws -> GraphChanges {
-        try await self.update(prefix, to: Graph(prefix: prefix, fileID: fileID, line: line) { try manifold() })
-    }
-
-    private func update(_ prefix: String, to graph: Graph) throws(InstallError) -> GraphChanges {
-        self.apply(try self.machine.plan(updating: prefix, to: graph))
+        try await self.runner.update(prefix, to: Graph(prefix: prefix, fileID: fileID, line: line) { try manifold() })
     }
 
     /// Removes a manifold, or a prefix with everything that its declaration contains, and waits until their workers
@@ -64,7 +60,19 @@ extension Engine {
     ///
     /// - Throws: `InstallError` for an unknown name, and for a prefix of the main graph or of a plugin.
     ///   `EngineError.failedStops` if a worker does not stop cleanly. That worker is still removed.
-    public func uninstall(_ name: String) async throws {
+    public func uninstall(_ name: String) async throws { try await self.runner.uninstall(name) }
+}
+
+extension EngineRunner {
+    func install(_ graph: Graph, owner: ScopeOwner) throws(InstallError) {
+        self.apply(try self.machine.plan(installing: graph, owner: owner))
+    }
+
+    fileprivate func update(_ prefix: String, to graph: Graph) throws(InstallError) -> GraphChanges {
+        self.apply(try self.machine.plan(updating: prefix, to: graph))
+    }
+
+    fileprivate func uninstall(_ name: String) async throws {
         let plan = try self.machine.plan(removing: name)
         let workers = plan.previous.compactMap { self.slots[$0].handle }
         let wereStarting = workers.map { $0.tasks.state.withLock { $0.stage == .startFunction } }

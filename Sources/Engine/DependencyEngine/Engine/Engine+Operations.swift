@@ -7,22 +7,24 @@ extension Engine {
     ///
     /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix. A prefix stands for all
     ///   manifolds under it.
-    public func bounce(_ name: String) throws(EngineError) {
-        try self.request(.bounce, name)
+    public func bounce(_ name: String) async throws(EngineError) {
+        try await self.runner.request(.bounce, name)
     }
 
     /// Restarts the manifold that provides `resource`, like the method that takes a name.
     ///
     /// - Throws: `EngineError.unknownManifold` if the name of the resource is neither a manifold nor a prefix.
-    public func bounce<Value>(_ resource: Resource<Value>) throws(EngineError) { try self.bounce(resource.name) }
+    public func bounce<Value>(_ resource: Resource<Value>) async throws(EngineError) {
+        try await self.bounce(resource.name)
+    }
 
     /// Stops a manifold, and keeps it stopped until `resume(_:)` is called. The workers that received its output as a
     /// required or optional input stop first. If `name` is a prefix, all workers under it are parked, including workers
     /// that are added later.
     ///
     /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix.
-    public func park(_ name: String) throws(EngineError) {
-        try self.request(.park, name)
+    public func park(_ name: String) async throws(EngineError) {
+        try await self.runner.request(.park, name)
     }
 
     /// Allows a parked manifold to start again, whether it was parked on request or because of an error. The engine
@@ -33,8 +35,8 @@ extension Engine {
     ///
     /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix, and `EngineError.notReady`
     ///   if it is under a parked prefix.
-    public func resume(_ name: String) throws(EngineError) {
-        try self.request(.resume, name)
+    public func resume(_ name: String) async throws(EngineError) {
+        try await self.runner.request(.resume, name)
     }
 
     /// Treats a running manifold as if its worker had thrown `error`. Does nothing if the manifold does not run.
@@ -46,6 +48,12 @@ extension Engine {
     ///
     /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix.
     public func fail(_ name: String, _ error: any Error) async throws(EngineError) {
+        try await self.runner.fail(name, error)
+    }
+}
+
+extension EngineRunner {
+    fileprivate func fail(_ name: String, _ error: any Error) async throws(EngineError) {
         for worker in try self.workers(called: name) {
             let failure = await Self.classify(error, worker.manifold.classify)
             // Check that the same worker still runs. Compare the handles, because during the `await`, another manifold
@@ -92,7 +100,7 @@ extension Engine {
         MachineFailure(error, classify: classify)
     }
 
-    private func request(_ request: OperatorRequest, _ name: String) throws(EngineError) {
+    fileprivate func request(_ request: OperatorRequest, _ name: String) throws(EngineError) {
         self.process(try self.machine.message(for: request, name: name))
     }
 

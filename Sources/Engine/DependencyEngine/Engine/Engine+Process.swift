@@ -12,9 +12,9 @@ extension Engine {
     ///
     /// To run the engine together with other services, use a `ServiceGroup` and call `exit` with
     /// `EngineError.exitStatus`.
-    public nonisolated func runAndExit() async -> Never {
+    public func runAndExit() async -> Never {
         await self.runAndExit { error in
-            if let error { self.logger.critical("\(error)") }
+            if let error { self.runner.logger.critical("\(error)") }
             return error?.exitStatus ?? 0
         }
     }
@@ -31,7 +31,7 @@ extension Engine {
     ///
     /// - Parameter flush: called before `finish`, without a time limit. A signal cancels it.
     /// - Parameter finish: called when the engine has ended. Returns the exit status.
-    package nonisolated func runAndExit(
+    package func runAndExit(
         flush: @escaping @Sendable () async -> Void = {},
         finish: @escaping @Sendable (EngineError?) async -> Int32
     ) async -> Never {
@@ -47,7 +47,7 @@ extension Engine {
                     // process and its process group.
                     let isRepeated = .now - (first ?? .now) >= .seconds(1)
                     if isRepeated || first == nil { flushing.withLock { $0 }?.cancel() }
-                    self.post(.shutdown(isRepeated ? .cancelled : .graceful))
+                    self.runner.post(.shutdown(isRepeated ? .cancelled : .graceful))
                 }
             }
             var failure: EngineError?
@@ -55,12 +55,14 @@ extension Engine {
             let task = Task(executorPreference: Self.threads, operation: flush)
             flushing.withLock { $0 = task }
             await task.value
-            self.endProcess(failure?.exitStatus ?? 0) { [failure] in await finish(failure) }
+            self.runner.endProcess(failure?.exitStatus ?? 0) { [failure] in await finish(failure) }
         }
         // Wait until the process ends.
         while true { await withUnsafeContinuation { (_: UnsafeContinuation<Void, Never>) in } }
     }
+}
 
+extension EngineRunner {
     /// Ends the process after 5 seconds if other code blocks all of Swift's threads. The caller of `run` could then
     /// never continue, and the process would never end.
     ///
@@ -83,10 +85,10 @@ extension Engine {
     /// Ends the process with the exit status that `finish` returns. If `finish` or a function that was registered with
     /// `atexit` blocks, the process ends after 5 seconds. The exit status is `status` if `finish` has not returned by
     /// then.
-    private nonisolated func endProcess(_ status: Int32, _ finish: @escaping @Sendable () async -> Int32) {
+    fileprivate nonisolated func endProcess(_ status: Int32, _ finish: @escaping @Sendable () async -> Int32) {
         let known = Locked(status)
         _ = EngineThread.shared.call(after: .seconds(5)) { exitProcessImmediately(known.withLock { $0 }) }
-        Task.detached(executorPreference: Self.threads) {
+        Task.detached(executorPreference: WorkerThreads.shared) {
             let result = await finish()
             known.withLock { $0 = result }
             exitProcess(result)

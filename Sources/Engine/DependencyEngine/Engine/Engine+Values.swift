@@ -1,15 +1,11 @@
 /// Gives the values of workers to code that has not declared them as inputs.
 extension Engine {
-    /// The workers whose values the current task uses in `withValue`.
-    @TaskLocal static var borrowed: [WorkerHandle] = []
-
     /// Returns what a manifold provides. Nil if it is not ready, or provides another type.
     ///
     /// The worker can stop while the caller uses the value. To prevent that, declare an input or use
     /// `withValue(of:within:_:)`.
-    public func currentValue<Value>(of resource: Resource<Value>) -> Value? {
-        guard let id = self.machine.ids[resource.name], self.machine.nodes[id].isReady else { return nil }
-        return self.slots[id].output?.value(as: Value.self)
+    public func currentValue<Value>(of resource: Resource<Value>) async -> Value? {
+        await self.runner.currentValue(of: resource)
     }
 
     /// Waits until a manifold is ready, and returns what it provides; see `currentValue(of:)`.
@@ -17,7 +13,7 @@ extension Engine {
     /// - Throws: The errors of `ready(_:within:)`, or `InstallError.typeMismatch`. During a shutdown,
     ///   `EngineError.ended` instead of waiting.
     public func value<Value>(of resource: Resource<Value>, within limit: Duration? = nil) async throws -> Value {
-        try await self.waitForValue(of: resource, within: limit) { value, _ in value }
+        try await self.runner.value(of: resource, within: limit)
     }
 
     /// Calls `body` with what a manifold provides, and keeps its worker from stopping until `body` returns.
@@ -33,9 +29,31 @@ extension Engine {
     /// `limit` applies to the wait until the manifold is ready.
     ///
     /// - Throws: The errors of `value(of:within:)` and of `body`.
-    public nonisolated func withValue<Value, Result>(
+    public func withValue<Value, Result>(
         of resource: Resource<Value>,
         within limit: Duration? = nil,
+        _ body: (Value) async throws -> Result
+    ) async throws -> Result {
+        try await self.runner.withValue(of: resource, within: limit, body)
+    }
+}
+
+extension EngineRunner {
+    /// The workers whose values the current task uses in `withValue`.
+    @TaskLocal static var borrowed: [WorkerHandle] = []
+
+    fileprivate func currentValue<Value>(of resource: Resource<Value>) -> Value? {
+        guard let id = self.machine.ids[resource.name], self.machine.nodes[id].isReady else { return nil }
+        return self.slots[id].output?.value(as: Value.self)
+    }
+
+    fileprivate func value<Value>(of resource: Resource<Value>, within limit: Duration?) async throws -> Value {
+        try await self.waitForValue(of: resource, within: limit) { value, _ in value }
+    }
+
+    fileprivate nonisolated func withValue<Value, Result>(
+        of resource: Resource<Value>,
+        within limit: Duration?,
         _ body: (Value) async throws -> Result
     ) async throws -> Result {
         if !Self.borrowed.isEmpty, let value = await self.valueKeptByCaller(resource) { return try await body(value) }

@@ -1,6 +1,31 @@
 import HoldfastUtilities
 
 extension Engine {
+    /// Returns when all named manifolds are ready at the same time. A prefix stands for all manifolds under it.
+    ///
+    /// Throws `EngineError.notReady` with the cause if one of them is not ready after `limit`. Throws the same error
+    /// immediately if one of them cannot become ready by itself, for example because a required input is parked
+    /// or is not installed. Throws `EngineError.unknownManifold` if a name is neither installed nor needed,
+    /// `EngineError.ended` if the engine ends first, and `CancellationError` if
+    /// the current task is cancelled.
+    ///
+    /// In a test, this method throws `EngineError.timedOut` with the text of `why(_:)` instead of hanging.
+    public func ready(_ names: [String], within limit: Duration? = nil) async throws {
+        try await self.runner.ready(names, within: limit)
+    }
+
+    /// Returns when the providers of all given inputs are ready at the same time. Inputs for a `ResourceGroup` are
+    /// ignored.
+    ///
+    /// - Throws: The same errors as the method that takes names.
+    public func ready<each I: Input>(_ input: repeat each I, within limit: Duration? = nil) async throws {
+        var names: [String] = []
+        for one in repeat each input { names += one.edges.filter { !$0.isGroup && $0.isDependency }.map(\.name) }
+        try await self.ready(names, within: limit)
+    }
+}
+
+extension EngineRunner {
     enum Condition {
         case settled
         /// The wait ends when all of these manifolds are ready at the same time. If `endsAtShutdown` is true, the wait
@@ -25,27 +50,8 @@ extension Engine {
         try await self.wait(for: .settled)
     }
 
-    /// Returns when all named manifolds are ready at the same time. A prefix stands for all manifolds under it.
-    ///
-    /// Throws `EngineError.notReady` with the cause if one of them is not ready after `limit`. Throws the same error
-    /// immediately if one of them cannot become ready by itself, for example because a required input is parked
-    /// or is not installed. Throws `EngineError.unknownManifold` if a name is neither installed nor needed,
-    /// `EngineError.ended` if the engine ends first, and `CancellationError` if
-    /// the current task is cancelled.
-    ///
-    /// In a test, this method throws `EngineError.timedOut` with the text of `why(_:)` instead of hanging.
-    public func ready(_ names: [String], within limit: Duration? = nil) async throws {
+    fileprivate func ready(_ names: [String], within limit: Duration?) async throws {
         try await self.wait(for: .ready(names.flatMap { self.names(matching: $0) }), within: limit)
-    }
-
-    /// Returns when the providers of all given inputs are ready at the same time. Inputs for a `ResourceGroup` are
-    /// ignored.
-    ///
-    /// - Throws: The same errors as the method that takes names.
-    public func ready<each I: Input>(_ input: repeat each I, within limit: Duration? = nil) async throws {
-        var names: [String] = []
-        for one in repeat each input { names += one.edges.filter { !$0.isGroup && $0.isDependency }.map(\.name) }
-        try await self.ready(names, within: limit)
     }
 
     func wait(for condition: Condition, within limit: Duration? = nil) async throws {

@@ -3,66 +3,21 @@ public import Logging
 public import ServiceLifecycle
 
 /// Starts manifolds (declarations of workers) in the order of their dependencies. Restarts them after failures and
-/// after changes of their inputs, and explains why a manifold is not running.
-///
-/// `EngineMachine` decides when to start, stop and restart workers. It is a value without side effects. The engine
-/// passes messages from workers, timers and callers to it, and carries out the actions that it returns. The engine's
-/// actor never waits for a worker, so it can react to the next message. Another task writes the events to the log.
+/// after changes of their inputs, and explains why a manifold is not running. Thread-safe.
 ///
 /// The engine is a `Service`. A graceful shutdown asks each worker to stop after the workers that use it. If
 /// the task of `run()` is cancelled, the workers are stopped without finishing their work. A Swift trap in a worker,
 /// such as a failed precondition, cannot be caught and ends the process.
-public actor Engine: Service {
-    /// The running worker of one manifold, and its output. Each manifold has the same index in `slots` and in
-    /// `EngineMachine.nodes`.
-    struct Slot {
-        /// Nil until a worker needs the manifold as a deferred input.
-        var cell: OutputCell?
-        var handle: WorkerHandle?
-        var output: (any Output)?
-        /// Whether other workers may use `output`.
-        var isPublished = false
-        /// The ids of the `waiters` that wait for the end of `handle`.
-        var endWaits: [UInt64] = []
-    }
-
+public final class Engine: Service {
     /// The version of the engine. Plugins that were built for another version are rejected.
     package static var version: String { "1.0.0-rc.1" }
 
-    let logger: Logger
-    private(set) var metrics: EngineMetrics?
-    /// The clock of the engine. Its time begins when the engine is created.
-    public nonisolated let clock: EngineClock
-    let workerLog: EngineLog
-    var machine: EngineMachine
-    var slots: [Slot] = []
-    /// Workers that have ended, and outputs that are no longer used, until `releaseEnded()` is called.
-    var ended: (workers: [WorkerHandle], values: [any AnyObject & Sendable]) = ([], [])
-    nonisolated let events = EventBroadcast()
-    private nonisolated let mailbox = Mailbox()
-    private var timer = DeadlineTimer()
-    /// A cell that changes each time the engine has processed messages. Each change wakes the readers of `changes()`.
-    private nonisolated let turns = OutputCell(name: "turns")
-    /// Called with the name and the origin of a new quarantinable manifold. Returns the reason to install the manifold
-    /// as parked, or nil to let it start. A name that ends with a slash stands for a prefix. Must not block.
-    var parkReason: (@Sendable (String, String?) -> String?)?
-    /// The new workers whose tasks have not been created yet.
-    var unlaunched: [WorkerHandle] = []
-    private let launches = AsyncStream.makeStream(of: [WorkerHandle].self)
-    var waiters: [UInt64: Waiter] = [:]
-    var readyWaits = ReadyWaits()
-    /// The ids of the `waiters` that wait for `Condition.settled`.
-    var settleWaits: [UInt64] = []
-    /// In a test, the real time after which a wait fails with an explanation.
-    package var testWaitLimit: Duration?
-    var lastWaiter: UInt64 = 0
-    private var hasRun = false
-    /// The priority of the task that called `run`.
-    private(set) var callerPriority = TaskPriority.medium
-    private var finishWaiter: CheckedContinuation<Void, Never>?
+    package let runner: EngineRunner
 
-    /// All engines run on one thread, which no worker uses.
-    public nonisolated var unownedExecutor: UnownedSerialExecutor { EngineThread.shared.asUnownedSerialExecutor() }
+    /// The clock of the engine. Its time begins when the engine is created.
+    public var clock: EngineClock { self.runner.clock }
+
+    init(_ runner: EngineRunner) { self.runner = runner }
 
     /// Creates an engine without manifolds. Nothing starts before `run()`.
     ///
@@ -72,19 +27,13 @@ public actor Engine: Service {
     ///   - metrics: Creates the metrics of each manifold. By default, the engine records no metrics.
     ///   - clock: Measures all delays and deadlines. With a `SuspendingClock`, no time passes while the computer
     ///     sleeps.
-    public init(
+    public convenience init(
         configuration: EngineConfiguration = EngineConfiguration(),
         logger: Logger = Logger(label: "engine"),
         metrics: (any MetricsFactory)? = nil,
         clock: any Clock<Duration> = ContinuousClock()
     ) {
-        self.logger = logger
-        self.metrics = metrics.map { EngineMetrics($0) }
-        let clock = EngineClock(clock)
-        self.clock = clock
-        self.workerLog = EngineLog(logger, configuration, clock: clock)
-        self.testWaitLimit = clock.isReal ? nil : .seconds(45)
-        self.machine = EngineMachine(configuration: configuration)
+        self.init(EngineRunner(configuration: configuration, logger: logger, metrics: metrics, clock: clock))
     }
 
     /// Creates an engine with the given manifolds. Nothing starts before `run()`. Throws the error of the closure
@@ -97,7 +46,7 @@ public actor Engine: Service {
     ///     Manifold.database
     /// }
     /// ```
-    public init(
+    public convenience init(
         configuration: EngineConfiguration = EngineConfiguration(),
         logger: Logger = Logger(label: "engine"),
         metrics: (any MetricsFactory)? = nil,
@@ -105,7 +54,7 @@ public actor Engine: Service {
         @GraphBuilder graph: @Sendable () throws -> Graph
     ) async throws {
         self.init(configuration: configuration, logger: logger, metrics: metrics, clock: clock)
-        self.apply(try self.machine.plan(installing: graph(), owner: .initialGraph))
+        try await self.runner.install(graph(), owner: .initialGraph)
     }
 
     /// Runs the manifolds until a shutdown is requested or an error ends the engine. Returns when all workers have
@@ -113,218 +62,16 @@ public actor Engine: Service {
     ///
     /// - Throws: `EngineError` if an error has ended the engine, a worker has not stopped cleanly, the configuration is
     ///   not valid, or this method was already called.
-    public func run() async throws {
-        guard !self.hasRun else { throw EngineError.alreadyRun }
-        if let problem = self.machine.configuration.problem { throw EngineError.badConfiguration(problem) }
-        self.hasRun = true
-        self.callerPriority = Task.currentPriority
-        let (logEnd, endLog) = StopSignal.standalone()
-        self.startLog(atEnd: endLog)
-        self.startLauncher()
-        if Task.isCancelled { self.process(.shutdown(.cancelled)) }
-        self.process(.run)
-        await withTaskCancellationHandler {
-            await withGracefulShutdownHandler {
-                await self.waitUntilFinished()
-            } onGracefulShutdown: {
-                self.post(.shutdown(.graceful))
-            }
-        } onCancel: {
-            self.post(.shutdown(.cancelled))
-        }
-        self.timer.cancel()
-        let errors =
-            self.fatalErrors + (self.machine.failedStops.isEmpty ? [] : [.failedStops(self.machine.failedStops)])
-        for other in errors.dropFirst() { self.warn("another error also ended the engine", error: "\(other)") }
-        self.events.finish()
-        self.turns.finish()
-        // Wait until the last log lines are written, but no longer than 5 seconds, because a log handler may block.
-        let limit = self.clock.call(at: self.clock.elapsed + .seconds(5), endLog)
-        // This task is detached, because `wait` would return early if the task of `run` was cancelled.
-        await Task.detached(executorPreference: WorkerThreads.shared) { await logEnd.wait() }.value
-        limit.cancel()
-        if let error = errors.first { throw error }
-    }
+    public func run() async throws { try await self.runner.run() }
 
     /// Asks the engine to shut down. The engine asks each worker to stop after the workers that use it. This
     /// method returns immediately. `run()` returns when all workers have ended or were abandoned. You can call this
     /// method from any thread, and repeatedly.
-    public nonisolated func shutdown() {
-        self.post(.shutdown(.graceful))
+    public func shutdown() {
+        self.runner.post(.shutdown(.graceful))
     }
 
     /// Returns all future events of the engine and its manifolds. If a reader is more than 1,024 events behind, it
     /// misses the oldest ones.
-    public nonisolated func observe() -> AsyncStream<EngineEvent> { self.observe(capacity: 1024) }
-
-    package nonisolated func observe(capacity: Int) -> AsyncStream<EngineEvent> {
-        self.events.observe(capacity: capacity)
-    }
-
-    /// Returns a sequence that yields one element immediately, and another whenever the result of `report()` may have
-    /// changed. This includes changes that produce no `EngineEvent`.
-    package nonisolated func changes() -> Changes<Void> { Changes(cell: self.turns) { (Int($0.version), ()) } }
-
-    private func waitUntilFinished() async {
-        await withCheckedContinuation { waiter in
-            // Check the state inside this closure and not before it. The engine can process messages between the call
-            // of `withCheckedContinuation` and this closure, so an earlier check could be outdated. See
-            // findings/continuation-leaves-custom-executor.sh.
-            if self.machine.state == .stopped { waiter.resume() } else { self.finishWaiter = waiter }
-        }
-    }
-
-    /// Starts the launcher, a task that creates the tasks of all workers. Through the launcher, the workers inherit the
-    /// task-local values of this method's caller.
-    private nonisolated func startLauncher() {
-        Task(executorPreference: WorkerThreads.shared) { [turns = self.launches.stream, clock = self.clock] in
-            await EngineClock.$current.withValue(clock) {
-                await withDiscardingTaskGroup { group in
-                    for await workers in turns { group.addTask { for worker in workers { await worker.createTask() } } }
-                }
-            }
-        }
-    }
-
-    private func startLog(atEnd: @escaping @Sendable () -> Void) {
-        let logger = self.logger
-        let entries = self.events.openLog(capacity: 4096)
-        Task.detached(name: "engine log", executorPreference: WorkerThreads.shared) {
-            for await entry in entries { entry.write(to: logger) }
-            atEnd()
-        }
-    }
-}
-
-// MARK: Messages
-
-extension Engine {
-    /// Sends a message to the engine from any thread, without waiting. Messages from one task are processed in the
-    /// order in which they were sent.
-    nonisolated func post(_ message: EngineMessage) {
-        if self.mailbox.append(message) { self.scheduleTurn() }
-    }
-
-    private nonisolated func scheduleTurn() {
-        self.onThread { $0.processMailbox() }
-    }
-
-    /// Calls `body` on the engine's thread, without waiting for it.
-    nonisolated func onThread(_ body: @escaping @Sendable (isolated Engine) -> Void) {
-        EngineThread.shared.call { self.assumeIsolated(body) }
-    }
-
-    /// Processes all messages, including those that arrive in the meantime. After 16 batches, this method schedules
-    /// another call of itself and returns, so that calls such as `report()` can run in between.
-    private func processMailbox() {
-        var messages: [EngineMessage] = []
-        for _ in 0..<16 {
-            self.mailbox.takeAll(into: &messages)
-            for message in messages { self.handle(message) }
-            self.endTurn()
-            messages.removeAll(keepingCapacity: true)
-            self.releaseEnded()
-            if self.mailbox.endTurnIfEmpty(reusing: messages) { return }
-        }
-        self.scheduleTurn()
-    }
-
-    /// Processes a message immediately, without the mailbox.
-    func process(_ message: EngineMessage) {
-        self.handle(message)
-        self.endTurn()
-    }
-
-    private func handle(_ message: EngineMessage) {
-        switch message {
-        case .timer(let deadline): self.timer.fired(at: deadline)
-        case .worker(let id, let generation, .started(let output?)),
-            .worker(let id, let generation, .ready(let output?)):
-            // Ignore the output of an earlier or abandoned worker. Also ignore further outputs of a worker, because it
-            // can call `ready()` repeatedly.
-            if self.machine.isCurrent(id, generation), self.slots[id].output == nil {
-                self.slots[id].output = output
-            } else {
-                self.ended.values.append(output)
-            }
-        default: break
-        }
-        let now = self.clock.elapsed
-        let actions = self.machine.handle(message, now: now)
-        if !self.machine.addedIDs.isEmpty { self.addSlots() }
-        self.perform(actions)
-    }
-
-    /// Carries out the actions that follow from a change of the graph.
-    func performChange() {
-        let actions = self.machine.takeActions()
-        self.addSlots()
-        self.perform(actions)
-        self.endTurn()
-    }
-
-    /// Adds a `Slot` for each manifold name that is new in `EngineMachine`. If a new name reuses the index of a removed
-    /// name, its slot replaces the old slot.
-    private func addSlots() {
-        if self.machine.nodes.count > 2 * self.slots.count { self.slots.reserveCapacity(self.machine.nodes.count) }
-        for id in self.machine.takeAddedIDs() {
-            if id == self.slots.count {
-                self.slots.append(Slot())
-            } else {
-                self.slots[id].cell?.finish()
-                self.slots[id] = Slot()
-            }
-        }
-    }
-
-    /// Called after messages were processed. Launches the new workers, wakes the readers of `changes()`, and sets the
-    /// timer for the next deadline.
-    private func endTurn() {
-        self.launchWorkers()
-        self.turns.set(nil, generation: 0)
-        guard let deadline = self.machine.nextDeadline(), self.machine.state != .stopped else { return }
-        self.timer.set(to: deadline, clock: self.clock) { [weak self] in self?.post(.timer($0)) }
-    }
-
-    private func launchWorkers() {
-        if !self.unlaunched.isEmpty { self.launches.continuation.yield(exchange(&self.unlaunched, with: [])) }
-    }
-
-    /// Reports a problem of the engine itself, or of a prefix, as a warning event. The engine uses this method instead
-    /// of logging directly, because a log handler may block.
-    func warn(_ problem: String, about name: String = "", error: String? = nil) {
-        let event = EngineEvent(
-            at: self.clock.elapsed,
-            kind: .warning,
-            manifold: name,
-            reason: problem,
-            error: error,
-            engineState: self.machine.state
-        )
-        self.events.log(LogEntry(event: event, recorded: []))
-        self.events.send(event)
-    }
-
-    /// Returns a copy of the state machine, so that tools can examine it without delaying the engine.
-    package func snapshot() -> (machine: EngineMachine, now: Duration) {
-        (self.machine, self.clock.elapsed)
-    }
-
-    func finish() {
-        // Abandoned workers may block all of Swift's threads, so that the program could never end. Force the exit in
-        // that case, except in a test, whose process must continue.
-        let hasAbandoned = self.machine.nodes.contains { $0.abandonedCount > 0 }
-        if hasAbandoned && self.testWaitLimit == nil {
-            self.endProcessIfBlocked(self.fatalErrors.first)
-        }
-        for slot in self.slots { slot.cell?.finish() }
-        self.launchWorkers()
-        self.launches.continuation.finish()
-        self.finishWaiter?.resume()
-        self.finishWaiter = nil
-    }
-
-    func count(_ event: EngineEvent) {
-        self.metrics?.record(event)
-    }
+    public func observe() -> AsyncStream<EngineEvent> { self.runner.observe(capacity: 1024) }
 }

@@ -3,7 +3,7 @@ import HoldfastUtilities
 /// Stores the messages to the engine in the order in which they arrive, until the engine processes them. Any thread can
 /// add messages.
 ///
-/// A *turn* is one call of `Engine.processMailbox()`. At most one turn is scheduled or running at any time.
+/// A *turn* is one call of `EngineRunner.processMailbox()`. At most one turn is scheduled or running at any time.
 final class Mailbox: Sendable {
     private struct State {
         var messages: [EngineMessage] = []
@@ -13,7 +13,7 @@ final class Mailbox: Sendable {
 
     private let state = Locked(State())
 
-    /// Adds a message. Returns true if no call of `Engine.processMailbox()` is scheduled or running. The caller must
+    /// Adds a message. Returns true if no call of `EngineRunner.processMailbox()` is scheduled or running. The caller must
     /// then schedule such a call.
     func append(_ message: EngineMessage) -> Bool {
         self.state.withLock { state in
@@ -29,7 +29,7 @@ final class Mailbox: Sendable {
         self.state.withLock { swap(&$0.messages, &messages) }
     }
 
-    /// If the mailbox is empty, records that `Engine.processMailbox()` no longer runs, and returns true. If new
+    /// If the mailbox is empty, records that `EngineRunner.processMailbox()` no longer runs, and returns true. If new
     /// messages have arrived, returns false. The caller must then take them, or schedule another call of
     /// `processMailbox()`.
     ///

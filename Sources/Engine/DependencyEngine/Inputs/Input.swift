@@ -117,7 +117,7 @@ public struct InputValues: Sendable {
     /// struct would be slower, because all threads would then change the engine's reference count.
     let worker: WorkerHandle
 
-    var engine: Engine { self.worker.engine }
+    var engine: EngineRunner { self.worker.engine }
 
     /// Returns the name of an input including its prefix, such as `tenants/north/database` for the declared name
     /// `database`.

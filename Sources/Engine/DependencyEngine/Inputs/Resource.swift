@@ -107,7 +107,7 @@ public struct EngineInput: Input, Hashable {
 
     /// Returns the engine that runs the manifold. Never throws.
     @_documentation(visibility: internal)
-    public func received(from values: InputValues) throws(InputError) -> Engine { values.engine }
+    public func received(from values: InputValues) throws(InputError) -> Engine { Engine(values.engine) }
 }
 
 extension Input where Self == EngineInput {

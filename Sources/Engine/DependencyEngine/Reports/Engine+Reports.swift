@@ -3,10 +3,36 @@ import Logging
 
 extension Engine {
     /// Whether the engine runs or shuts down.
-    public var state: EngineState { self.machine.state }
+    public var state: EngineState { get async { await self.runner.machine.state } }
 
     /// Returns the state of all manifolds.
-    public func report() -> EngineReport {
+    public func report() async -> EngineReport { await self.runner.report() }
+
+    /// Explains why a manifold is in its current state. If some of its inputs are not available, the result also
+    /// explains each of them, down to the root causes.
+    ///
+    /// `name` can also be a prefix, or a manifold that is not installed, for example one that another manifold needs.
+    ///
+    /// - Throws: `EngineError.unknownManifold` if the name is neither installed nor needed.
+    public func why(_ name: String) async throws(EngineError) -> Explanation { try await self.runner.why(name) }
+
+    /// The errors that have ended the engine. `run` throws the first one. The others follow in the order in which they
+    /// occurred.
+    ///
+    /// Read this after `run` has ended. Before that, more errors can occur.
+    public var fatalErrors: [EngineError] { get async { await self.runner.fatalErrors } }
+
+    /// Returns the state of all manifolds, with the details that each running `ReportingWorker` reports about itself.
+    ///
+    /// All workers are asked at the same time. If a worker does not answer within `time`,
+    /// `ManifoldReport.detailsMissing` says so. Later calls do not ask this worker again until it has answered.
+    public func detailedReport(within time: Duration) async -> EngineReport {
+        await self.runner.detailedReport(within: time)
+    }
+}
+
+extension EngineRunner {
+    func report() -> EngineReport {
         self.machine.sortNames()
         return self.machine.makeReport(now: self.clock.elapsed)
     }
@@ -36,13 +62,7 @@ extension Engine {
         .map(\.name).sorted()
     }
 
-    /// Explains why a manifold is in its current state. If some of its inputs are not available, the result also
-    /// explains each of them, down to the root causes.
-    ///
-    /// `name` can also be a prefix, or a manifold that is not installed, for example one that another manifold needs.
-    ///
-    /// - Throws: `EngineError.unknownManifold` if the name is neither installed nor needed.
-    public func why(_ name: String) throws(EngineError) -> Explanation {
+    package func why(_ name: String) throws(EngineError) -> Explanation {
         if self.machine.isPrefix(name) { return self.machine.explain(prefix: name, now: self.clock.elapsed) }
         guard let id = self.machine.ids[name] else { throw .unknownManifold(name) }
         return self.machine.explain(id, now: self.clock.elapsed)
@@ -78,11 +98,7 @@ extension Engine {
         return (cause, "\(cause) (\(state.rawValue): \(reason))")
     }
 
-    /// The errors that have ended the engine. `run` throws the first one. The others follow in the order in which they
-    /// occurred.
-    ///
-    /// Read this after `run` has ended. Before that, more errors can occur.
-    public var fatalErrors: [EngineError] {
+    var fatalErrors: [EngineError] {
         self.machine.fatalErrors.compactMap { error in
             switch error.outcome {
             case .completed: nil
@@ -94,11 +110,7 @@ extension Engine {
         }
     }
 
-    /// Returns the state of all manifolds, with the details that each running `ReportingWorker` reports about itself.
-    ///
-    /// All workers are asked at the same time. If a worker does not answer within `time`,
-    /// `ManifoldReport.detailsMissing` says so. Later calls do not ask this worker again until it has answered.
-    public nonisolated func detailedReport(within time: Duration) async -> EngineReport {
+    fileprivate nonisolated func detailedReport(within time: Duration) async -> EngineReport {
         let deadline = self.clock.elapsed + time
         var (report, handles) = await self.reportAndHandles()
         let (answers, continuation) = AsyncStream.makeStream(of: (name: String, details: [String: String]).self)

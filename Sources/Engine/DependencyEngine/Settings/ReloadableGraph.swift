@@ -26,6 +26,6 @@ public struct ReloadableGraph<Settings: Equatable & Sendable>: Sendable {
     @discardableResult
     public func reload(_ settings: Settings) async throws -> GraphChanges {
         let graph = try Setting.declare(settings, latest: { [latest] in latest.withLock { $0 } }, graph: self.graph)
-        return try await self.engine.reload(graph) { self.latest.withLock { $0 = settings } }
+        return try await self.engine.runner.reload(graph) { self.latest.withLock { $0 = settings } }
     }
 }

@@ -115,7 +115,7 @@ extension WorkerContext {
     }
 }
 
-extension Engine {
+extension EngineRunner {
     /// Returns the permits, such as leases, under which a new worker of this manifold works. These are the permits that
     /// its providers hold or work under.
     func coverages(of id: ManifoldID) -> [Coverage] {

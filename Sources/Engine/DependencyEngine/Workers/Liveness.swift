@@ -102,7 +102,7 @@ extension WorkerHandle {
     }
 }
 
-extension Engine {
+extension EngineRunner {
     /// Since when the liveness check applies to a worker. Nil if it does not apply now.
     fileprivate func livenessStart(of worker: WorkerHandle) -> Duration? {
         guard self.machine.state == .running, self.slots[worker.id].handle === worker,

@@ -235,7 +235,7 @@ extension WorkerContext {
     package func expectHeartbeats(within limit: Duration) { self.send(.heartbeatLimit(limit)) }
 
     /// Registers a function that sends a Unix signal to the worker's external program, and returns whether a program
-    /// has received it. `Engine.signalSenders(of:)` returns this function.
+    /// has received it. `EngineRunner.signalSenders(of:)` returns this function.
     package func acceptSignals(_ send: (@Sendable (Int32) -> Bool)?) {
         self.stop.state.state.withLock { $0.sendSignal = send }
     }

@@ -10,7 +10,7 @@ final class WorkerHandle: TaskExecutor {
     let id: ManifoldID
     let manifold: SharedManifold
     let log: WorkerLog
-    let engine: Engine
+    let engine: EngineRunner
     /// The permits, such as leases, that this worker works under because its direct or indirect providers hold them.
     let coverages: [Coverage]
     let tasks = WorkerTasks()
@@ -19,7 +19,7 @@ final class WorkerHandle: TaskExecutor {
     var generation: Int { self.log.generation }
     private var readiness: Readiness { self.manifold.readiness }
 
-    init(id: ManifoldID, manifold: SharedManifold, log: WorkerLog, engine: Engine, coverages: [Coverage] = []) {
+    init(id: ManifoldID, manifold: SharedManifold, log: WorkerLog, engine: EngineRunner, coverages: [Coverage] = []) {
         self.id = id
         self.manifold = manifold
         self.log = log
@@ -38,7 +38,7 @@ final class WorkerHandle: TaskExecutor {
 
     func setInputs(_ inputs: [InputValues.Entry]) { self.tasks.state.withLock { $0.inputs = inputs } }
 
-    /// Creates the task that calls the start function and then runs the worker. See `Engine.startLauncher`.
+    /// Creates the task that calls the start function and then runs the worker. See `EngineRunner.startLauncher`.
     func createTask() async {
         // Bind the task-local values here, so that the new task inherits them. Binding them inside the task would
         // enlarge the task's stack for as long as the worker runs.

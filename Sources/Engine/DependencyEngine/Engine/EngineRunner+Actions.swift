@@ -1,7 +1,7 @@
 import HoldfastUtilities
 import Logging
 
-extension Engine {
+extension EngineRunner {
     /// Carries out the actions that `EngineMachine` has returned. Does not wait until workers have started or ended.
     func perform(_ actions: [MachineAction]) {
         for action in actions {
