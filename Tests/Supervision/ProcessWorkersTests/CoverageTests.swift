@@ -97,9 +97,7 @@ private final class FakePermit: Permit {
         }
     }
 
-    @Test(
-        "a probe and the workers that restart with the holder get its token, but not those behind a handle or a finished job"
-    )
+    @Test("a probe and the workers that restart with the holder get its token, but not those behind a handle")
     func tokens() async throws {
         let tokens = Locked<[String: String]>([:])
         @Sendable func record(_ name: String) async throws {
@@ -120,7 +118,7 @@ private final class FakePermit: Permit {
         try await withEngine(graph) { try await $0.ready(["behind-job", "after"]) }
         #expect(
             tokens.withLock { $0 } == [
-                "probe": "7", "direct": "7", "indirect": "7", "behind-job": "none", "after": "none",
+                "probe": "7", "direct": "7", "indirect": "7", "behind-job": "7", "after": "none",
             ]
         )
         #expect(self.permit.ended == FakePermit.End())
@@ -214,9 +212,7 @@ private final class FakePermit: Permit {
             kill(try await self.process(of: "middle", in: engine), SIGKILL)
             try await until(engine) { $0["slow"]?.state == .stopping }
             self.permit.state.setter.update { $0.isRequested = true }
-            try await eventually("the holder's program ends") {
-                await engine.detailedReport(within: .seconds(60))["holder"]?.details?["pid"] == nil
-            }
+            try await until(engine) { $0["holder"]?.reason?.hasSuffix("waits for slow to end") == true }
             #expect(self.permit.ended == nil)
             end.complete(.success(()))
             #expect(try await eventually { self.permit.ended } == FakePermit.End())

@@ -10,7 +10,6 @@ extension EngineRunner {
             case .publish(let id):
                 self.slots[id].isPublished = true
                 self.slots[id].cell?.set(self.slots[id].output, generation: self.machine.nodes[id].generation)
-                if self.machine.nodes[id].isJob { self.slots[id].handle?.leaveCoverages() }
             case .retract(let id): self.retract(id)
             case .drain(let id): self.slots[id].handle?.request(.draining)
             case .stop(let id):
@@ -64,7 +63,7 @@ extension EngineRunner {
                 engine: self.workerLog
             ),
             engine: self,
-            coverages: self.coverages(of: id)
+            coverages: self.coverages(of: self.machine.nodes[id].tenures)
         )
         self.slots[id].handle = handle
         handle.setInputs(self.inputValues(for: id))

@@ -68,6 +68,7 @@ extension EngineMachine {
             self.nodes[id].inputs[index].generation = self.readyGeneration(provider)
             if self.nodes[id].inputs[index].isInUse { self.nodes[provider].userCount += 1 }
         }
+        self.nodes[id].tenures = self.inheritedTenures(of: id)
         self.setStateTimer(id, after: self.startDeadline(id))
         self.report(.starting, id)
         self.actions.append(.start(id, generation: self.nodes[id].generation))
@@ -144,7 +145,10 @@ extension EngineMachine {
 
     mutating func becomeReady(_ id: ManifoldID) {
         self.setState(id, .running(.ready(since: self.now)))
-        if self.nodes[id].manifold?.isJob == true { _ = self.releaseInputs(id) }
+        if self.nodes[id].isJob {
+            _ = self.releaseInputs(id)
+            for tenure in self.nodes[id].tenures { self.tenures[tenure]?.finishedJobs.insert(id) }
+        }
         self.forgetAwaitedInputs(of: id)
         self.actions.append(.publish(id))
         self.report(.ready, id)

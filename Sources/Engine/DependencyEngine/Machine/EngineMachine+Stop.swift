@@ -22,6 +22,7 @@ extension EngineMachine {
         if self.nodes[id].borrowerCount > 0 { self.setStateTimer(id, after: self.nodes[id].stopDeadlines.graceful) }
         self.newStops.append(id)
         self.stopStandbys(after: id)
+        self.endTenure(of: id)
     }
 
     /// Determines the order in which the manifolds in `newStops`, and their stopping providers, must end. Then sends
@@ -32,7 +33,7 @@ extension EngineMachine {
     mutating func orderStops() {
         guard !self.newStops.isEmpty else { return }
         let new = exchange(&self.newStops, with: [])
-        let users = self.allUsers(of: self.waitingStops(affectedBy: new)) { self.delaysProviders($0.manifold) }
+        let users = self.allUsers(of: self.waitingStops(affectedBy: new)) { self.stopsEarlier($0) }
         let order = StopOrder(users: users) { self.nodes[$0].isStopping }
         let reordered = self.stopOrders.add(order)
         for id in exchange(&self.undecidedStops, with: []) + reordered + new { self.askToStopInTurn(id) }
@@ -41,6 +42,13 @@ extension EngineMachine {
     /// Whether a stopping provider of `id` must wait until `id`, or the dependents of `id`, have ended. False if the
     /// worker of `id` keeps running, because such a worker continues without the provider.
     private func delaysProviders(_ id: ManifoldID) -> Bool { !self.nodes[id].isRunning || self.nodes[id].isFinishedJob }
+
+    /// Whether the `StopOrder` puts a dependent before its provider.
+    func stopsEarlier(_ dependent: MachineNode.Dependent) -> Bool {
+        guard self.delaysProviders(dependent.manifold) else { return false }
+        let input = self.nodes[dependent.manifold].inputs[dependent.input]
+        return !input.isHandle || !self.nodes[input.provider].endsWithLease
+    }
 
     /// Searches `new` and their direct and indirect providers. Returns those manifolds that must stop, but whose
     /// workers were not asked to end yet.
@@ -114,9 +122,14 @@ extension EngineMachine {
         self.askToStopInTurn(id)
     }
 
-    /// Returns `id`, and the workers that have received its output, directly or indirectly.
+    /// Returns `id`, and the stopping workers that have received its output, directly or indirectly.
     private func withReceivers(_ id: ManifoldID) -> [ManifoldID] {
-        self.allUsers(of: [id]) { self.nodes[$0.manifold].inputs[$0.input].isInUse }.keys.sorted()
+        self.allUsers(of: [id]) {
+            let input = self.nodes[$0.manifold].inputs[$0.input]
+            // A finished job has released its inputs, but a lease still covers the job and its dependents.
+            let isCoveredJob = self.nodes[$0.manifold].isJob && !self.nodes[$0.manifold].tenures.isEmpty
+            return input.isInUse || isCoveredJob && self.nodes[$0.manifold].isStopping && !input.isHandle
+        }.keys.sorted()
     }
 
     /// Stops the workers that still use the output of `id`. Called after the worker of `id` has ended or failed.
@@ -286,6 +299,8 @@ extension EngineMachine {
         self.nodes[id].borrowerCount = 0
         self.setDown(id, self.nodes[id].hold)
         if wasReady { self.stopStandbys(after: id) }
+        self.endTenure(of: id)
+        for tenure in self.nodes[id].tenures { self.tenures[tenure]?.finishedJobs.remove(id) }
         self.stopWaitingForEnd(of: id)
         let unusedProviders = self.releaseInputs(id)
         self.removeFormerMembers(id)
@@ -354,7 +369,12 @@ extension EngineMachine {
         } else {
             self.requestStop(id, .shutdown)
         }
-        for user in self.withReceivers(id) { self.makeStopUrgent(user) }
+        for user in self.withReceivers(id) {
+            guard case .stopping(let phase, var stop) = self.nodes[user].state, !stop.endsWithLease else { continue }
+            stop.endsWithLease = true
+            self.nodes[user].state = .stopping(phase, stop)
+            // Order this stop again, because it may have begun earlier for another reason.
+            self.newStops.append(user)
+        }
     }
-
 }

@@ -109,6 +109,7 @@ extension EngineMachine {
         case (.running(.starting), .worker(.awaitsInput(let name))),
             (.running(.started), .worker(.awaitsInput(let name))):
             self.awaitInput(name, of: id)
+        case (.running, .worker(.holdsPermit)): self.beginTenure(of: id)
         case (_, .worker(.finishedDraining)): self.stopWaitingForDrain(of: id)
         case (_, .worker(.needsTime(let time))): self.nodes[id].extendedUntil = self.now + time
         case (_, .worker(.warns(let problem))): self.report(.warning, id, reason: problem)

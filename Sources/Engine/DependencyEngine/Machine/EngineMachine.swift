@@ -46,6 +46,9 @@ package struct EngineMachine: Sendable {
     var undecidedStops: [ManifoldID] = []
     var stopOrders = StopOrders()
     var repeatedJobs = RepeatedJobs()
+    /// The tenures that have not ended.
+    var tenures: [TenureID: Tenure] = [:]
+    var lastTenure = 0
     var shutdown = ShutdownProgress()
     /// The errors that end the engine, in the order in which they occurred.
     var fatalErrors: [FatalError] = []

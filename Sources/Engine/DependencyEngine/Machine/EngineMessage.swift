@@ -28,6 +28,8 @@ package enum WorkerMessage: Sendable {
     /// The start function returned a worker that begins as a standby; see `StandbyWorker`.
     case standby
     case finishedDraining
+    /// The worker has got a permit, such as a lease, which covers its dependents.
+    case holdsPermit
     /// The lease that the worker works under is lost (see `Permit`), so the engine must cancel the worker now.
     case lostPermit
     /// The worker returned after the request to drain or to stop.

@@ -73,6 +73,9 @@ package struct MachineNode: Sendable {
         /// Whether the stop skips the usual `StopOrder`. An urgent stop does not wait for workers that only have a
         /// `Deferred` handle to this manifold. It still waits for the workers that have received the output directly.
         var isUrgent: Bool
+        /// Whether a lease is running out. The `StopOrder` then leaves out the workers that only have a `Deferred`
+        /// handle to this manifold, because the lease need not cover them.
+        var endsWithLease = false
         var progress = Progress.waitingForDependents
         /// Why the manifold must not restart after its worker has ended. Nil if it may restart.
         var hold: Hold?
@@ -104,6 +107,10 @@ package struct MachineNode: Sendable {
     var userCount = 0
     /// How many calls of `Engine.withValue` use the output of the current worker.
     var borrowerCount = 0
+    /// The tenures that cover the latest worker, outermost first.
+    var tenures: [TenureID] = []
+    /// The tenure of the permit that the running worker holds itself.
+    var ownTenure: TenureID?
     /// Whether the manifold is removed or replaced as soon as its worker has ended.
     var isBeingRemoved = false
     /// Whether the manifold was parked individually, and not only through its prefix. If so, it stays parked when the
@@ -230,6 +237,8 @@ extension MachineNode {
     var isStopping: Bool { if case .stopping = self.state { true } else { false } }
     var isManualJob: Bool { self.manifold?.isManualJob == true }
     var isJob: Bool { self.manifold?.isJob == true }
+
+    var endsWithLease: Bool { if case .stopping(_, let stop) = self.state { stop.endsWithLease } else { false } }
 
     /// Whether the worker was asked to end, or the start function was cancelled.
     package var isStopRequested: Bool {

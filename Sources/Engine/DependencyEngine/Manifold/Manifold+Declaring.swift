@@ -180,6 +180,9 @@ extension Manifold {
     /// When the work is done, it stays done for as long as the engine runs. The manifold then no longer uses its
     /// inputs, so it stays ready if they stop or restart. It does the work again after `Engine.bounce(_:)`, and if the
     /// declaration or the settings of something that it needs change.
+    ///
+    /// If a lease covers the job, its work is done for one tenure. When the tenure ends, the job's dependents stop. The
+    /// job does its work again in the next tenure.
     public static func job<each I: Input, Result: Sendable>(
         _ resource: Resource<Result>,
         needs input: repeat each I,

@@ -41,7 +41,7 @@ public struct Manifold: Sendable {
         /// the `ready:` closure.
         case value
         /// The manifold is ready when its work is done. It then no longer uses its inputs, and stays ready if they
-        /// restart.
+        /// restart, but not beyond the end of a `Tenure` that covers it.
         case job
         /// The manifold is ready while it holds a lease.
         case lease

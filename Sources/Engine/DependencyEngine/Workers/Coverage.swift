@@ -4,8 +4,8 @@ import HoldfastUtilities
 /// while they still run. Thread-safe.
 ///
 /// A worker is *covered* by the permit if it has received the output of the permit's holder, directly or through other
-/// covered workers. Workers that reach the holder only through a deferred handle or a finished job are not covered,
-/// because they do not restart with the holder.
+/// covered workers. Workers that reach the holder only through a deferred handle are not covered, because they do not
+/// restart with the holder.
 package final class Coverage: Sendable {
     private struct State {
         var workers: [ObjectIdentifier: WorkerHandle] = [:]
@@ -82,6 +82,7 @@ extension WorkerContext {
     package func run(under permit: any Permit, _ body: () async throws -> Void) async throws {
         let coverage = Coverage(permit)
         self.stop.state.state.withLock { $0.ownCoverage = coverage }
+        self.send(.holdsPermit)
         let errorInStop = await withTaskGroup(of: Void.self) { group -> (any Error)? in
             group.addTask { try? await self.stopWorkers(atEndOf: coverage) }
             defer { group.cancelAll() }
@@ -116,18 +117,9 @@ extension WorkerContext {
 }
 
 extension EngineRunner {
-    /// Returns the permits, such as leases, under which a new worker of this manifold works. These are the permits that
-    /// its providers hold or work under.
-    func coverages(of id: ManifoldID) -> [Coverage] {
-        var all: [Coverage] = []
-        for input in self.machine.nodes[id].inputs where input.isInUse {
-            guard let provider = self.slots[input.provider].handle, !provider.manifold.isJob else { continue }
-            let own = provider.tasks.state.withLock { $0.ownCoverage }
-            for coverage in provider.coverages + (own.map { [$0] } ?? [])
-            where !all.contains(where: { $0 === coverage }) {
-                all.append(coverage)
-            }
+    func coverages(of tenures: [TenureID]) -> [Coverage] {
+        tenures.compactMap { self.machine.tenures[$0]?.holder }.compactMap { holder in
+            self.slots[holder].handle?.tasks.state.withLock { $0.ownCoverage }
         }
-        return all
     }
 }

@@ -28,10 +28,6 @@ final class WorkerHandle: TaskExecutor {
         for coverage in coverages { coverage.add(self) }
     }
 
-    /// Records that this worker has finished its work, so that the leases that it works under can be released without
-    /// waiting for it.
-    func leaveCoverages() { for coverage in self.coverages { coverage.remove(self) } }
-
     func enqueue(_ job: consuming ExecutorJob) {
         WorkerThreads.shared.enqueue(job, of: self)
     }
@@ -222,7 +218,7 @@ final class WorkerHandle: TaskExecutor {
             return state.error
         }
         self.cancelProbe()
-        self.leaveCoverages()
+        for coverage in self.coverages { coverage.remove(self) }
         guard let error else { return self.send(.ended) }
         self.send(.failed(MachineFailure(error, classify: self.manifold.classify)))
     }

@@ -1,0 +1,77 @@
+import DependencyEngine
+import HoldfastUtilities
+
+/// A lease without a cluster. Each start of its manifold begins a tenure, whose token is the manifold's value.
+final class TestLease: Sendable {
+    final class Tenure: Permit {
+        enum State: Comparable { case held, requested, lost }
+
+        let token: UInt64
+        let state = Watched.make(State.held)
+        private let onEnd: @Sendable (_ isUnused: Bool) -> Void
+
+        fileprivate init(token: UInt64, onEnd: @escaping @Sendable (Bool) -> Void) {
+            (self.token, self.onEnd) = (token, onEnd)
+        }
+
+        var environment: [String: String] { [:] }
+        var deadlines: ProgramDeadlines { ProgramDeadlines(stop: .zero, kill: .zero) }
+        var endReason: String { "the test has ended the tenure" }
+        var isEnding: Bool { self.state.watched.current >= .requested }
+
+        func changes() -> AsyncStream<Void> { AsyncStream { $0.finish() } }
+        func untilRequested() async throws { try await self.until(.requested) }
+        func stopPrograms() {}
+        func end(isUnused: Bool, hasFailed: Bool) { self.onEnd(isUnused) }
+
+        func untilLost() async throws -> Duration {
+            try await self.until(.lost)
+            return .zero
+        }
+
+        private func until(_ wanted: State) async throws {
+            for await state in self.state.watched.changes() where state >= wanted { return }
+            throw CancellationError()
+        }
+    }
+
+    private let latest = Locked<Tenure?>(nil)
+    private let onEnd: @Sendable (_ token: UInt64, _ isUnused: Bool) -> Void
+
+    init(onEnd: @escaping @Sendable (_ token: UInt64, _ isUnused: Bool) -> Void) { self.onEnd = onEnd }
+
+    /// Creates a lease that writes a line such as `released 1` or `expires 1` at the end of each tenure.
+    convenience init(_ journal: Journal) { self.init { journal.append("\($1 ? "released" : "expires") \($0)") } }
+
+    var tenure: Tenure? { self.latest.withLock { $0 } }
+
+    func request() { self.tenure?.state.setter.update { $0 = max($0, .requested) } }
+    func lose() { self.tenure?.state.setter.set(.lost) }
+
+    func manifold(_ resource: Resource<UInt64> = .leader, needs inputs: [Resource<UInt64>] = []) -> Manifold {
+        Manifold(resource, needs: .all(of: inputs)) { _ in
+            let token = (self.tenure?.token ?? 0) + 1
+            let tenure = Tenure(token: token) { self.onEnd(token, $0) }
+            self.latest.withLock { $0 = tenure }
+            return Holder(tenure: tenure)
+        } provides: {
+            $0.tenure.token
+        }
+        .readiness(.signalled)
+    }
+
+    private struct Holder: Worker {
+        let tenure: Tenure
+
+        func run(_ context: WorkerContext) async throws {
+            try await context.run(under: self.tenure) {
+                context.ready()
+                await context.stop.wait()
+            }
+        }
+    }
+}
+
+extension Input where Self == Resource<UInt64> {
+    static var leader: Self { .init("leader") }
+}
