@@ -13,7 +13,7 @@ extension Engine {
     @concurrent
     public func impact(_ name: String) async throws(EngineError) -> Impact {
         let (machine, now) = await self.runner.snapshot()
-        return try machine.impact(of: name, now: now)
+        return try await machine.impact(of: self.fullName(of: name), now: now)
     }
 }
 

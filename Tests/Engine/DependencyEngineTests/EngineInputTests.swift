@@ -38,10 +38,10 @@ private final class Canary: Sendable {
     func same() async throws {
         let journal = Journal()
         let insider = Manifold("insider", needs: .a, .engine) { a, engine in
-            Insider(engine: engine) { journal.append("\(a) \(ObjectIdentifier($0))") }
+            Insider(engine: engine) { journal.append("\(a) \(ObjectIdentifier($0.runner))") }
         }
         try await withManualEngine([recordingChain(Journal())[0], insider]) { engine, _ in
-            await journal.wait(for: "a \(ObjectIdentifier(engine))")
+            await journal.wait(for: "a \(ObjectIdentifier(engine.runner))")
         }
     }
 
@@ -93,7 +93,7 @@ private final class Canary: Sendable {
         let journal = Journal()
         let manifolds = [
             Manifold("user", needs: supervisor) { engine in
-                Insider(engine: engine) { journal.append("\(ObjectIdentifier($0))") }
+                Insider(engine: engine) { journal.append("\(ObjectIdentifier($0.runner))") }
             },
             Manifold(supervisor, needs: .engine) {
                 Insider(engine: $0)
@@ -102,7 +102,7 @@ private final class Canary: Sendable {
             },
         ]
         try await withManualEngine(manifolds) { engine, _ in
-            await journal.wait(for: "\(ObjectIdentifier(engine))")
+            await journal.wait(for: "\(ObjectIdentifier(engine.runner))")
         }
     }
 

@@ -10,7 +10,7 @@ extension Engine {
     /// - Throws: `InstallError` if the graph is not valid, or if one of its names or prefixes is in use. Nothing is
     ///   added then.
     public func install(_ graph: Graph) async throws(InstallError) {
-        try await self.runner.install(graph, owner: .runTime)
+        try await self.runner.install(graph, owner: .runTime, by: self.caller)
     }
 
     /// Adds a graph that consists of these manifolds.
@@ -35,7 +35,11 @@ extension Engine {
         line: UInt = #line,
         @GraphBuilder _ graph: () throws -> Graph
     ) async throws -> GraphChanges {
-        try await self.runner.update(prefix, to: Graph(prefix: prefix, fileID: fileID, line: line, graph))
+        try await self.runner.update(
+            prefix,
+            to: Graph(prefix: prefix, fileID: fileID, line: line, graph),
+            by: self.caller
+        )
     }
 
     /// Updates a prefix that has a single manifold. This overload is needed because Swift can skip the result builder
@@ -49,7 +53,11 @@ extension Engine {
         line: UInt = #line,
         _ manifold: () throws -> Manifold
     ) async throws -> GraphChanges {
-        try await self.runner.update(prefix, to: Graph(prefix: prefix, fileID: fileID, line: line) { try manifold() })
+        try await self.runner.update(
+            prefix,
+            to: Graph(prefix: prefix, fileID: fileID, line: line) { try manifold() },
+            by: self.caller
+        )
     }
 
     /// Removes a manifold, or a prefix with everything that its declaration contains, and waits until their workers
@@ -60,20 +68,20 @@ extension Engine {
     ///
     /// - Throws: `InstallError` for an unknown name, and for a prefix of the main graph or of a plugin.
     ///   `EngineError.failedStops` if a worker does not stop cleanly. That worker is still removed.
-    public func uninstall(_ name: String) async throws { try await self.runner.uninstall(name) }
+    public func uninstall(_ name: String) async throws { try await self.runner.uninstall(name, by: self.caller) }
 }
 
 extension EngineRunner {
-    func install(_ graph: Graph, owner: ScopeOwner) throws(InstallError) {
-        self.apply(try self.machine.plan(installing: graph, owner: owner))
+    func install(_ graph: Graph, owner: ScopeOwner, by caller: Caller) throws(InstallError) {
+        self.apply(try self.machine.plan(installing: graph, owner: owner, by: caller))
     }
 
-    fileprivate func update(_ prefix: String, to graph: Graph) throws(InstallError) -> GraphChanges {
-        self.apply(try self.machine.plan(updating: prefix, to: graph))
+    fileprivate func update(_ prefix: String, to graph: Graph, by caller: Caller) throws(InstallError) -> GraphChanges {
+        self.apply(try self.machine.plan(updating: prefix, to: graph, by: caller))
     }
 
-    fileprivate func uninstall(_ name: String) async throws {
-        let plan = try self.machine.plan(removing: name)
+    fileprivate func uninstall(_ name: String, by caller: Caller) async throws {
+        let plan = try self.machine.plan(removing: name, by: caller)
         let workers = plan.previous.compactMap { self.slots[$0].handle }
         let wereStarting = workers.map { $0.tasks.state.withLock { $0.stage == .startFunction } }
         self.apply(plan)

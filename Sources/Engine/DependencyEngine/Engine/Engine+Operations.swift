@@ -8,7 +8,7 @@ extension Engine {
     /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix. A prefix stands for all
     ///   manifolds under it.
     public func bounce(_ name: String) async throws(EngineError) {
-        try await self.runner.request(.bounce, name)
+        try await self.runner.request(.bounce, name, by: self.caller)
     }
 
     /// Restarts the manifold that provides `resource`, like the method that takes a name.
@@ -24,7 +24,7 @@ extension Engine {
     ///
     /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix.
     public func park(_ name: String) async throws(EngineError) {
-        try await self.runner.request(.park, name)
+        try await self.runner.request(.park, name, by: self.caller)
     }
 
     /// Allows a parked manifold to start again, whether it was parked on request or because of an error. The engine
@@ -36,7 +36,7 @@ extension Engine {
     /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix, and `EngineError.notReady`
     ///   if it is under a parked prefix.
     public func resume(_ name: String) async throws(EngineError) {
-        try await self.runner.request(.resume, name)
+        try await self.runner.request(.resume, name, by: self.caller)
     }
 
     /// Treats a running manifold as if its worker had thrown `error`. Does nothing if the manifold does not run.
@@ -48,13 +48,13 @@ extension Engine {
     ///
     /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix.
     public func fail(_ name: String, _ error: any Error) async throws(EngineError) {
-        try await self.runner.fail(name, error)
+        try await self.runner.fail(name, error, by: self.caller)
     }
 }
 
 extension EngineRunner {
-    fileprivate func fail(_ name: String, _ error: any Error) async throws(EngineError) {
-        for worker in try self.workers(called: name) {
+    fileprivate func fail(_ name: String, _ error: any Error, by caller: Caller) async throws(EngineError) {
+        for worker in try self.workers(called: self.machine.fullName(of: name, for: caller)) {
             let failure = await Self.classify(error, worker.manifold.classify)
             // Check that the same worker still runs. Compare the handles, because during the `await`, another manifold
             // may have got the same index and generation.
@@ -100,8 +100,8 @@ extension EngineRunner {
         MachineFailure(error, classify: classify)
     }
 
-    fileprivate func request(_ request: OperatorRequest, _ name: String) throws(EngineError) {
-        self.process(try self.machine.message(for: request, name: name))
+    fileprivate func request(_ request: OperatorRequest, _ name: String, by caller: Caller) throws(EngineError) {
+        self.process(try self.machine.message(for: request, name: self.machine.fullName(of: name, for: caller)))
     }
 
     private func workers(called name: String) throws(EngineError) -> [WorkerHandle] {

@@ -5,7 +5,7 @@ extension Engine {
     /// The worker can stop while the caller uses the value. To prevent that, declare an input or use
     /// `withValue(of:within:_:)`.
     public func currentValue<Value>(of resource: Resource<Value>) async -> Value? {
-        await self.runner.currentValue(of: resource)
+        await self.runner.currentValue(of: self.resolve(resource))
     }
 
     /// Waits until a manifold is ready, and returns what it provides; see `currentValue(of:)`.
@@ -13,7 +13,7 @@ extension Engine {
     /// - Throws: The errors of `ready(_:within:)`, or `InstallError.typeMismatch`. During a shutdown,
     ///   `EngineError.ended` instead of waiting.
     public func value<Value>(of resource: Resource<Value>, within limit: Duration? = nil) async throws -> Value {
-        try await self.runner.value(of: resource, within: limit)
+        try await self.runner.value(of: self.resolve(resource), within: limit)
     }
 
     /// Calls `body` with what a manifold provides, and keeps its worker from stopping until `body` returns.
@@ -34,7 +34,11 @@ extension Engine {
         within limit: Duration? = nil,
         _ body: (Value) async throws -> Result
     ) async throws -> Result {
-        try await self.runner.withValue(of: resource, within: limit, body)
+        try await self.runner.withValue(of: self.resolve(resource), within: limit, body)
+    }
+
+    private func resolve<Value>(_ resource: Resource<Value>) async -> Resource<Value> {
+        Resource(await self.fullName(of: resource.name))
     }
 }
 

@@ -11,7 +11,7 @@ extension Engine {
     ///
     /// In a test, this method throws `EngineError.timedOut` with the text of `why(_:)` instead of hanging.
     public func ready(_ names: [String], within limit: Duration? = nil) async throws {
-        try await self.runner.ready(names, within: limit)
+        try await self.runner.ready(names, within: limit, for: self.caller)
     }
 
     /// Returns when the providers of all given inputs are ready at the same time. Inputs for a `ResourceGroup` are
@@ -50,8 +50,9 @@ extension EngineRunner {
         try await self.wait(for: .settled)
     }
 
-    fileprivate func ready(_ names: [String], within limit: Duration?) async throws {
-        try await self.wait(for: .ready(names.flatMap { self.names(matching: $0) }), within: limit)
+    fileprivate func ready(_ names: [String], within limit: Duration?, for caller: Caller) async throws {
+        let workers = names.flatMap { self.names(matching: self.machine.fullName(of: $0, for: caller)) }
+        try await self.wait(for: .ready(workers), within: limit)
     }
 
     func wait(for condition: Condition, within limit: Duration? = nil) async throws {

@@ -8,16 +8,20 @@ public import ServiceLifecycle
 /// The engine is a `Service`. A graceful shutdown asks each worker to stop after the workers that use it. If
 /// the task of `run()` is cancelled, the workers are stopped without finishing their work. A Swift trap in a worker,
 /// such as a failed precondition, cannot be caught and ends the process.
+///
+/// The engine that a worker receives with `needs: .engine` belongs to that worker. Names in its calls are relative to
+/// the worker's scope, and a lease that covers the worker also covers what it installs. See `EngineInput`.
 public final class Engine: Service {
     /// The version of the engine. Plugins that were built for another version are rejected.
     package static var version: String { "1.0.0-rc.1" }
 
     package let runner: EngineRunner
+    let caller: Caller
 
     /// The clock of the engine. Its time begins when the engine is created.
     public var clock: EngineClock { self.runner.clock }
 
-    init(_ runner: EngineRunner) { self.runner = runner }
+    init(_ runner: EngineRunner, caller: Caller = .program) { (self.runner, self.caller) = (runner, caller) }
 
     /// Creates an engine without manifolds. Nothing starts before `run()`.
     ///
@@ -54,8 +58,11 @@ public final class Engine: Service {
         @GraphBuilder graph: @Sendable () throws -> Graph
     ) async throws {
         self.init(configuration: configuration, logger: logger, metrics: metrics, clock: clock)
-        try await self.runner.install(graph(), owner: .initialGraph)
+        try await self.runner.install(graph(), owner: .initialGraph, by: .program)
     }
+
+    /// Returns the full name of the manifold or prefix that the caller means by `name`.
+    package func fullName(of name: String) async -> String { await self.runner.fullName(of: name, for: self.caller) }
 
     /// Runs the manifolds until a shutdown is requested or an error ends the engine. Returns when all workers have
     /// ended or were abandoned. Start functions and workers inherit the caller's task-local values.

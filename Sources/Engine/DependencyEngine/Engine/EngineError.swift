@@ -30,6 +30,9 @@ public enum InstallError: Error, Sendable, Hashable, CustomStringConvertible {
     case notInstalled(String)
     /// An option of the manifold is not valid, or cannot work for this kind of manifold, such as a probe for a job.
     case badPolicy(name: String, site: String, problem: String)
+    /// A lease covers the worker that has received this engine, and that tenure has ended. If the worker throws this
+    /// error, it does not count as a failure.
+    case tenureEnded
     /// The engine is shutting down or has ended.
     case ended
 
@@ -57,6 +60,8 @@ public enum InstallError: Error, Sendable, Hashable, CustomStringConvertible {
             "no manifold or prefix was declared as \"\(name)\", so it cannot be removed; see the report for the names"
         case .badPolicy(let name, let site, let problem):
             "manifold \(name) declared at \(site): \(problem)"
+        case .tenureEnded:
+            "the tenure of the calling worker has ended; let the worker of the next tenure make this change"
         case .ended:
             "the engine is shutting down; install into a new engine"
         }

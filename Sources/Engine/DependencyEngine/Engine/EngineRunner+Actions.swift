@@ -87,6 +87,11 @@ extension EngineRunner {
             }
             entries.append(InputValues.Entry(provider: name, content: content))
         }
+        if self.machine.nodes[id].manifold?.needsEngine == true {
+            entries.append(
+                InputValues.Entry(provider: "", content: .engine(Engine(self, caller: self.machine.caller(id))))
+            )
+        }
         return entries
     }
 

@@ -247,6 +247,8 @@ extension EngineRunner {
         self.events.send(event)
     }
 
+    func fullName(of name: String, for caller: Caller) -> String { self.machine.fullName(of: name, for: caller) }
+
     /// Returns a copy of the state machine, so that tools can examine it without delaying the engine.
     package func snapshot() -> (machine: EngineMachine, now: Duration) {
         (self.machine, self.clock.elapsed)

@@ -56,6 +56,13 @@ public struct InputEdge: Sendable {
         return edge
     }
 
+    /// The dependency on the holder of a lease that the engine adds to the manifolds that a covered worker installs.
+    static func cover(by holder: String) -> InputEdge {
+        var edge = InputEdge(name: "", kind: .required, valueType: NamedInputs.self)
+        edge.name = holder
+        return edge
+    }
+
     init(_ setting: DeclaredSetting) {
         self.init(name: "", kind: .optional, valueType: Void.self)
         self.setting = setting
@@ -104,6 +111,8 @@ public struct InputValues: Sendable {
             case member(any Output, group: String)
             /// The cell that contains the provider's current value, for an input that is received as a `Deferred`.
             case deferred(OutputCell)
+            /// The value of the input `.engine`.
+            case engine(Engine)
         }
 
         let provider: String
@@ -113,11 +122,8 @@ public struct InputValues: Sendable {
     /// The values of the inputs. This is an array, because a manifold has so few inputs that a linear search is faster
     /// than a dictionary. An optional input has no entry if its provider was not ready.
     let entries: [Entry]
-    /// The worker that is starting. Inputs that need the engine get it through this worker. Storing the engine in this
-    /// struct would be slower, because all threads would then change the engine's reference count.
+    /// The worker that is starting.
     let worker: WorkerHandle
-
-    var engine: EngineRunner { self.worker.engine }
 
     /// Returns the name of an input including its prefix, such as `tenants/north/database` for the declared name
     /// `database`.

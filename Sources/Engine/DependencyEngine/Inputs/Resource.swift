@@ -84,7 +84,7 @@ public struct DeferredInput<Value: Sendable>: Input, Hashable {
         let provider = values.fullName(of: self.resource.name)
         for entry in values.entries where entry.provider == provider {
             guard case .deferred(let cell) = entry.content else { continue }
-            return Deferred(source: cell, clock: values.engine.clock) { [weak worker = values.worker] in
+            return Deferred(source: cell, clock: values.worker.engine.clock) { [weak worker = values.worker] in
                 worker?.sendUnlessEnded(.awaitsInput(cell.name))
             }
         }
@@ -94,9 +94,13 @@ public struct DeferredInput<Value: Sendable>: Input, Hashable {
 
 /// The engine that runs the manifold, for a worker that installs, restarts or reports on other manifolds.
 ///
-/// This input is always available and does not depend on another manifold. Through the engine, a worker with this input
-/// can use the values of workers under a prefix, such as the workers of a tenant. A shutdown therefore stops the worker
-/// with this input before the workers under the prefix, unless they depend on it.
+/// This input is always available and does not depend on another manifold. The received engine belongs to this worker,
+/// even if the worker passes it on:
+///
+/// - A resource means the same manifold in a call as in the worker's `needs:`. Other names are found in the same way.
+/// - `install` and `update` add manifolds and prefixes to the worker's own scope.
+/// - A lease that covers the worker also covers what it installs, and the end of the tenure removes that.
+/// - If the worker stops together with others, it and its dependents stop first, so that they can still borrow values.
 ///
 /// A worker may store the engine. The start function must not wait until its own manifold is
 /// ready, because that happens only after the start function has returned. The worker's method `run` must not wait
@@ -105,9 +109,14 @@ public struct EngineInput: Input, Hashable {
     /// A single placeholder that marks the manifold as needing the engine. It adds no dependency on another manifold.
     public var edges: [InputEdge] { [.engine] }
 
-    /// Returns the engine that runs the manifold. Never throws.
+    /// Returns the engine that runs the manifold.
+    ///
+    /// - Throws: `InputError.notAvailable` if `values` has no engine.
     @_documentation(visibility: internal)
-    public func received(from values: InputValues) throws(InputError) -> Engine { Engine(values.engine) }
+    public func received(from values: InputValues) throws(InputError) -> Engine {
+        for entry in values.entries { if case .engine(let engine) = entry.content { return engine } }
+        throw .notAvailable("the engine")
+    }
 }
 
 extension Input where Self == EngineInput {

@@ -24,7 +24,7 @@ extension EngineMachine {
         return self.nodes[id].isBeingRemoved ? self.pendingReplacements[id] : self.nodes[id].manifold
     }
 
-    private func futureManifold(_ name: String, without leaving: Set<ManifoldID>) -> SharedManifold? {
+    func futureManifold(_ name: String, without leaving: Set<ManifoldID>) -> SharedManifold? {
         self.ids[name].flatMap { self.futureManifold($0, without: leaving) }
     }
 

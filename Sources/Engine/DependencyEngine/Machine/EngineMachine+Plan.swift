@@ -6,6 +6,8 @@ struct GraphPlan {
     /// The manifolds and prefixes that the change removes, unless it declares them again.
     var previous: Set<ManifoldID> = []
     var previousPrefixes: Set<String> = []
+    /// The tenures that cover the worker that has requested the change.
+    var tenures: [TenureID] = []
     /// Whether the change replaces the graph of the previous reload.
     var isReload = false
     /// The prefixes that must be parked before their workers start.
@@ -17,8 +19,10 @@ struct GraphPlan {
 /// The `plan` methods check a change of the graph, and determine which manifolds it replaces. They change nothing;
 /// `apply` carries out the plan.
 extension EngineMachine {
-    func plan(installing graph: Graph, owner: ScopeOwner) throws(InstallError) -> GraphPlan {
-        try self.plan(graph, owner: owner, replacing: GraphPlan())
+    func plan(installing graph: Graph, owner: ScopeOwner, by caller: Caller = .program) throws(InstallError)
+        -> GraphPlan
+    {
+        try self.plan(caller.place(graph), owner: owner, replacing: self.emptyPlan(for: caller))
     }
 
     func plan(reloading graph: Graph) throws(InstallError) -> GraphPlan {
@@ -29,7 +33,10 @@ extension EngineMachine {
     }
 
     /// Plans the removal of one manifold, or of a prefix that was installed at run time.
-    func plan(removing name: String) throws(InstallError) -> GraphPlan {
+    func plan(removing given: String, by caller: Caller = .program) throws(InstallError) -> GraphPlan {
+        try self.checkTenures(of: caller)
+        let name = self.fullName(of: given, for: caller)
+        guard caller.mayRemove(name) else { throw .notInstalled(caller.ownName(given)) }
         // `name` can be both a manifold and a prefix that was installed at run time, such as a tenant. In that case,
         // remove the prefix and not the manifold.
         let isTenant = self.scopes[name]?.declaration?.owner == .runTime
@@ -37,14 +44,23 @@ extension EngineMachine {
             return GraphPlan(previous: [id])
         }
         guard self.scopes[name]?.declaration != nil else { throw .notInstalled(name) }
-        return try self.plan(removingPrefix: name)
+        var plan = try self.plan(removingPrefix: name)
+        plan.previous.formUnion(self.addedManifolds(in: plan.previousPrefixes))
+        return plan
     }
 
     /// Plans the update of a prefix that was installed at run time. `graph` is the new declaration of the prefix. A
     /// nested prefix whose new declaration is not valid keeps its old workers.
-    func plan(updating prefix: String, to graph: Graph) throws(InstallError) -> GraphPlan {
-        var (graph, removal) = (graph, try self.plan(removingPrefix: prefix))
-        graph.blocks[0].container = self.scopes[prefix]?.declaration?.block.container
+    func plan(updating given: String, to declared: Graph, by caller: Caller = .program) throws(InstallError)
+        -> GraphPlan
+    {
+        let prefix = caller.ownName(given)
+        let tenures = try self.emptyPlan(for: caller).tenures
+        var (graph, removal) = (caller.place(declared), try self.plan(removingPrefix: prefix))
+        removal.tenures = tenures
+        if let old = self.scopes[prefix]?.declaration?.block {
+            (graph.blocks[0].container, graph.blocks[0].neighbours) = (old.container, old.neighbours)
+        }
         if let plan = try? self.plan(graph, owner: .runTime, replacing: removal) { return plan }
 
         let (outer, tenants) = graph.splittingNestedBlocks()
@@ -72,9 +88,28 @@ extension EngineMachine {
         guard declaration.owner == .runTime else { throw declaration.conflict }
         let prefixes = self.scopes.declared(with: prefix)
         let ids = self.scopes.manifolds(under: prefix).filter {
-            self.futureManifold($0, without: [])?.prefix.map(prefixes.contains) == true
+            guard let manifold = self.futureManifold($0, without: []), !manifold.isAddedToScope else { return false }
+            return manifold.prefix.map(prefixes.contains) == true
         }
         return GraphPlan(previous: Set(ids), previousPrefixes: prefixes)
+    }
+
+    /// Returns the manifolds that the workers of these scopes have added to them.
+    func addedManifolds(in prefixes: Set<String>) -> [ManifoldID] {
+        prefixes.flatMap { prefix in
+            self.scopes.manifolds(under: prefix).filter {
+                let manifold = self.futureManifold($0, without: [])
+                return manifold?.isAddedToScope == true && manifold?.prefix == prefix
+            }
+        }
+    }
+
+    /// Returns the plan with which an installation or an update begins. Throws an error if the caller's tenure has
+    /// ended, or if its scope was removed.
+    private func emptyPlan(for caller: Caller) throws(InstallError) -> GraphPlan {
+        try self.checkTenures(of: caller)
+        if let prefix = caller.prefixes.last, self.scopes[prefix]?.declaration == nil { throw .notInstalled(prefix) }
+        return GraphPlan(tenures: caller.tenures)
     }
 
     /// Returns a checked plan that installs `graph`. `removal` lists the manifolds and prefixes that `graph` replaces.
@@ -82,9 +117,13 @@ extension EngineMachine {
         guard self.acceptsManifolds else { throw .ended }
         var plan = removal
         plan.scopes.merge(ScopeDeclaration.all(in: graph, owner: owner)) { given, _ in given }
+        plan.previous.formUnion(self.addedManifolds(in: plan.previousPrefixes.subtracting(plan.scopes.keys)))
         try self.checkPrefixes(of: graph, owner: owner, in: plan)
+        self.cover(graph.blocks, in: &plan)
+        let resolver = self.nameResolver(for: graph, after: plan)
         plan.manifolds = graph.manifolds.map { declared in
-            var manifold = declared.resolved { self.declaration(of: $0, after: plan) }
+            var manifold = resolver.resolve(declared)
+            self.cover(&manifold, with: declared.prefix.flatMap { plan.scopes[$0]?.tenures } ?? plan.tenures)
             // Use the latest values of the settings, because a worker may have declared this graph with a `Setting`
             // from before the latest reload.
             if !plan.isReload { manifold.settings = manifold.settings.map(\.latest) }
@@ -92,6 +131,23 @@ extension EngineMachine {
         }
         try self.check(plan.manifolds, without: plan.previous)
         return plan
+    }
+
+    private func nameResolver(for graph: Graph, after plan: GraphPlan) -> NameResolver {
+        let added = graph.manifolds.filter(\.isAddedToScope)
+        let addedScopes = Dictionary(added.map { ($0.name, $0.prefix) }) { first, _ in first }
+        let addedGroups = Set(
+            added.flatMap { manifold in manifold.neededGroups.map { "\(manifold.prefix ?? "")/\($0.group)" } }
+        )
+        return NameResolver(
+            declaration: { self.declaration(of: $0, after: plan) },
+            installedScope: { addedScopes[$0] ?? self.futureManifold($0, without: plan.previous)?.prefix },
+            isAddedGroup: { name in
+                let users = self.groupIDs[name].map { self.groups[$0].dependents } ?? []
+                return addedGroups.contains(name)
+                    || users.contains { self.futureManifold($0, without: plan.previous)?.isAddedToScope == true }
+            }
+        )
     }
 
     private func declaration(of prefix: String, after plan: GraphPlan) -> ScopeDeclaration? {
@@ -151,10 +207,10 @@ extension Graph {
             nested[key, default: Graph()].blocks.append(block)
         }
         for manifold in self.manifolds {
-            if manifold.prefixes.count == 1 {
-                outer.manifolds.append(manifold)
+            if let key = manifold.prefix.flatMap({ keys[$0] }) {
+                nested[key, default: Graph()].manifolds.append(manifold)
             } else {
-                nested[manifold.prefixes[1], default: Graph()].manifolds.append(manifold)
+                outer.manifolds.append(manifold)
             }
         }
         return (outer, nested)

@@ -21,6 +21,13 @@ extension EngineMachine {
     mutating func apply(_ plan: GraphPlan, now: Duration) -> GraphChanges {
         self.now = max(self.now, now)
         self.releaseUnusedNames()
+        let changes = self.carryOut(plan)
+        self.removeInstallsOfEndedTenures()
+        return changes
+    }
+
+    mutating func carryOut(_ plan: GraphPlan) -> GraphChanges {
+        self.recordInTenures(plan)
         for (prefix, declaration) in plan.scopes { self.scopes.change(prefix) { $0.declaration = declaration } }
         self.scopes.removeDeclarations(plan.previousPrefixes.subtracting(plan.scopes.keys))
         for prefix in plan.parkedPrefixes { self.scopes.change(prefix) { $0.isParked = true } }

@@ -6,6 +6,10 @@ struct Tenure: Sendable {
     let holder: ManifoldID
     /// The covered jobs whose work is done. They no longer use their inputs, so they do not stop with them.
     var finishedJobs: Set<ManifoldID> = []
+    /// The names of the manifolds that covered workers have installed.
+    var manifolds: Set<String> = []
+    /// The prefixes that covered workers have installed or updated.
+    var prefixes: Set<String> = []
 }
 
 extension EngineMachine {
@@ -36,6 +40,58 @@ extension EngineMachine {
         for job in tenure.finishedJobs.sorted() {
             self.requestStop(job, self.state == .running ? .inputStopped(id) : .shutdown)
             if self.nodes[job].isManualJob { self.waitForRequest(job) }
+        }
+        if !tenure.manifolds.isEmpty || !tenure.prefixes.isEmpty { self.endedTenures.append(tenure) }
+    }
+}
+
+// MARK: What covered workers install
+
+extension EngineMachine {
+    /// Sets the tenures of the prefixes that a plan declares. A prefix keeps its tenures, and also gets those of its
+    /// enclosing block and of the caller.
+    func cover(_ blocks: [PrefixBlock], in plan: inout GraphPlan) {
+        guard !self.tenures.isEmpty else { return }
+        for block in blocks {
+            var tenures = self.scopes[block.prefix]?.declaration?.tenures ?? []
+            tenures.appendNew(block.container.flatMap { plan.scopes[$0]?.tenures } ?? plan.tenures)
+            plan.scopes[block.prefix]?.tenures = tenures
+        }
+    }
+
+    /// Makes a manifold need the holders of these tenures. Its workers are then covered like any other dependent.
+    func cover(_ manifold: inout Manifold, with tenures: [TenureID]) {
+        manifold.tenures = tenures
+        for holder in tenures.compactMap({ self.tenures[$0]?.holder }) {
+            let name = self.nodes[holder].name
+            let isNeeded = manifold.edges.contains { $0.name == name && $0.kind == .required && !$0.isAfter }
+            if !isNeeded { manifold.edges.append(.cover(by: name)) }
+        }
+    }
+
+    /// Updates what each tenure must remove at its end. Call this before the plan is applied.
+    mutating func recordInTenures(_ plan: GraphPlan) {
+        guard !self.tenures.isEmpty else { return }
+        for old in plan.previous.compactMap({ self.futureManifold($0, without: []) }) {
+            for tenure in old.tenures { self.tenures[tenure]?.manifolds.remove(old.name) }
+        }
+        for old in plan.previousPrefixes.compactMap({ self.scopes[$0]?.declaration }) {
+            for tenure in old.tenures { self.tenures[tenure]?.prefixes.remove(old.block.prefix) }
+        }
+        for new in plan.manifolds { for tenure in new.tenures { self.tenures[tenure]?.manifolds.insert(new.name) } }
+        for (prefix, new) in plan.scopes { for tenure in new.tenures { self.tenures[tenure]?.prefixes.insert(prefix) } }
+    }
+
+    /// Removes what was installed in the tenures that have just ended. A shutdown removes nothing, so that these
+    /// workers stay in the reports like all others.
+    mutating func removeInstallsOfEndedTenures() {
+        while let tenure = self.endedTenures.popLast() {
+            guard self.state == .running else { continue }
+            let ids = tenure.manifolds.compactMap { self.ids[$0] }.filter {
+                self.futureManifold($0, without: []) != nil
+            }
+            let previous = Set(ids).union(self.addedManifolds(in: tenure.prefixes))
+            _ = self.carryOut(GraphPlan(previous: previous, previousPrefixes: tenure.prefixes))
         }
     }
 }

@@ -40,6 +40,7 @@ extension EngineMachine {
             self.abandonedInstanceEnded(id)
         case .worker: break
         }
+        self.removeInstallsOfEndedTenures()
         self.orderStops()
         self.finishIfDone()
         if self.movingCount == 0 { self.history.noteSettled(now: self.now) }

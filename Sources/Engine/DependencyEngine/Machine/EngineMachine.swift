@@ -49,6 +49,8 @@ package struct EngineMachine: Sendable {
     /// The tenures that have not ended.
     var tenures: [TenureID: Tenure] = [:]
     var lastTenure = 0
+    /// The tenures that have ended since the last call of `removeInstallsOfEndedTenures()`.
+    var endedTenures: [Tenure] = []
     var shutdown = ShutdownProgress()
     /// The errors that end the engine, in the order in which they occurred.
     var fatalErrors: [FatalError] = []

@@ -119,7 +119,7 @@ extension MachineFailure {
     init(_ error: any Error, classify: (@Sendable (any Error) -> Verdict?)? = nil) {
         var cause: (any Error)? = error is Verdict ? nil : error
         switch error as? Verdict ?? classify?(error) {
-        case nil: self.init(kind: .failed, message: "\(error)")
+        case nil: self.init(kind: error as? InstallError == .tenureEnded ? .bounce : .failed, message: "\(error)")
         case .park(let reason): self.init(kind: .parked, message: reason)
         case .bounce(let reason): self.init(kind: .bounce, message: reason)
         case .retry(let delay, let error):

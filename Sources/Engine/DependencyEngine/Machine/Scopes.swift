@@ -1,12 +1,15 @@
 /// Describes one block `Graph(prefix:) { ... }`, which declares manifolds under a common name prefix.
 struct PrefixBlock: Sendable {
     /// The full prefix, such as `tenants/north`.
-    let prefix: String
+    var prefix: String
     /// The prefix of the block that contains this one. Nil if there is none, even if `prefix` has a slash.
     var container: String?
     let site: String
     /// The file name of the plugin that declares the block, or nil if it was compiled into the program.
     var origin: String?
+    /// The prefixes above `prefix` that were declared side by side with this block, such as `acme` for `acme/eu`. They
+    /// are not enclosing scopes.
+    var neighbours: [String] = []
 }
 
 /// Determines which calls may replace or remove a prefix.
@@ -22,16 +25,24 @@ enum ScopeOwner: Sendable {
 /// The names that a block `Graph(prefix:) { ... }` has declared. The engine uses them to resolve the names of inputs.
 /// They stay the same if individual manifolds of the block are uninstalled.
 struct ScopeDeclaration: Sendable {
-    let block: PrefixBlock
+    var block: PrefixBlock
     let owner: ScopeOwner
     /// The full names of the manifolds in the block, including those in nested blocks.
     var names: Set<String> = []
     /// The groups that the block's own manifolds need, without the prefix.
     var groups: Set<String> = []
+    /// The tenures at whose end the prefix is removed.
+    var tenures: [TenureID] = []
 
     static func all(in graph: Graph, owner: ScopeOwner) -> [String: ScopeDeclaration] {
         var scopes: [String: ScopeDeclaration] = [:]
         for block in graph.blocks { scopes[block.prefix] = ScopeDeclaration(block: block, owner: owner) }
+        for block in graph.blocks where block.container == nil {
+            let neighbours = block.prefix.enclosingPrefixes.filter { prefix in
+                scopes[prefix].map { $0.block.origin == block.origin } ?? false
+            }
+            scopes[block.prefix]?.block.neighbours += neighbours
+        }
         for manifold in graph.manifolds {
             guard let own = manifold.prefix else { continue }
             for prefix in manifold.prefixes { scopes[prefix]?.names.insert(manifold.name) }
@@ -49,33 +60,58 @@ struct ScopeDeclaration: Sendable {
     }
 }
 
-extension Manifold {
-    /// Returns a copy in which the names of inputs and groups include their prefixes. Each name gets the prefix of the
-    /// nearest enclosing block that declares it. A name that no enclosing block declares stays unchanged.
-    func resolved(in declaration: (_ prefix: String) -> ScopeDeclaration?) -> Manifold {
-        guard let prefix = self.prefix else { return self }
-        var (scopes, next) = ([ScopeDeclaration](), Optional(prefix))
+/// Finds the full names of inputs, of groups, and of the names in a worker's calls. Each name gets the prefix of the
+/// nearest scope that has it. A name that no scope has stays unchanged.
+struct NameResolver {
+    let declaration: (_ prefix: String) -> ScopeDeclaration?
+    /// Returns the scope of the manifold with this full name, or nil if there is none. This finds the manifolds that
+    /// were installed in a scope after its declaration.
+    var installedScope: (_ name: String) -> String? = { _ in nil }
+    /// Whether a manifold that was added to a scope after its declaration needs the group with this full name.
+    var isAddedGroup: (_ name: String) -> Bool = { _ in false }
+
+    /// Returns the scope with this prefix and its enclosing scopes, nearest first.
+    func scopes(from prefix: String?) -> [ScopeDeclaration] {
+        var (scopes, next) = ([ScopeDeclaration](), prefix)
         while let current = next {
-            let scope = declaration(current)
+            let isNeighbour = scopes.contains { $0.block.neighbours.contains(current) }
+            let scope = isNeighbour ? nil : self.declaration(current)
             if let scope { scopes.append(scope) }
             // Continue with the block that encloses this one in the source code, which is not always the parent prefix.
-            // For example, if `acme` and `acme/eu` are declared side by side, the inputs in `acme/eu` do not refer to
-            // manifolds in `acme`.
             next = scope?.block.container ?? current.parentPrefix
         }
-        func fullName(of name: String, isGroup: Bool) -> String {
-            for scope in scopes {
-                let fullName = "\(scope.block.prefix)/\(name)"
-                if isGroup ? scope.groups.contains(name) : scope.names.contains(fullName) { return fullName }
-            }
-            return name
+        return scopes
+    }
+
+    func fullName(of name: String, in scopes: [ScopeDeclaration]) -> String {
+        for scope in scopes {
+            let fullName = "\(scope.block.prefix)/\(name)"
+            if scope.names.contains(fullName) { return fullName }
+            let enclosing = self.scopes(from: self.installedScope(fullName))
+            if enclosing.contains(where: { $0.block.prefix == scope.block.prefix }) { return fullName }
         }
-        var manifold = self
-        for (index, edge) in self.edges.enumerated() {
-            manifold.edges[index].name = fullName(of: edge.declaredName, isGroup: edge.isGroup)
+        return name
+    }
+
+    private func fullName(ofGroup name: String, in scopes: [ScopeDeclaration]) -> String {
+        for scope in scopes {
+            let fullName = "\(scope.block.prefix)/\(name)"
+            if scope.groups.contains(name) || self.isAddedGroup(fullName) { return fullName }
         }
-        for (index, edge) in self.groups.enumerated() {
-            manifold.groups[index].group = fullName(of: edge.declaredName, isGroup: true)
+        return name
+    }
+
+    /// Returns a copy in which the names of inputs and groups include their prefixes.
+    func resolve(_ declared: Manifold) -> Manifold {
+        guard let prefix = declared.prefix else { return declared }
+        let scopes = self.scopes(from: prefix)
+        var manifold = declared
+        for (index, edge) in declared.edges.enumerated() {
+            manifold.edges[index].name =
+                edge.isGroup ? "\(prefix)/\(edge.declaredName)" : self.fullName(of: edge.declaredName, in: scopes)
+        }
+        for (index, edge) in declared.groups.enumerated() {
+            manifold.groups[index].group = self.fullName(ofGroup: edge.declaredName, in: scopes)
         }
         return manifold
     }

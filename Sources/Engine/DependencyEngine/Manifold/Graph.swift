@@ -78,9 +78,8 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
     public var missingInputs: [String] {
         let installed = Set(self.names)
         let scopes = ScopeDeclaration.all(in: self, owner: .runTime)
-        let required = self.manifolds.map { $0.resolved { scopes[$0] } }.flatMap(\.edges).filter {
-            $0.kind == .required
-        }.map(\.name)
+        let resolver = NameResolver(declaration: { scopes[$0] })
+        let required = self.manifolds.map(resolver.resolve).flatMap(\.edges).filter { $0.kind == .required }.map(\.name)
         return Set(required).subtracting(installed).sorted()
     }
 

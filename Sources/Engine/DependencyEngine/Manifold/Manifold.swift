@@ -52,6 +52,11 @@ public struct Manifold: Sendable {
     /// The prefixes of the blocks `Graph(prefix:) { ... }` that contain the manifold, outermost first, such as
     /// `tenants` and `tenants/north`.
     var prefixes: [String] = []
+    /// Whether a worker of the scope `prefix` has installed this manifold, so that the scope's declaration lacks it. An
+    /// update of the prefix keeps such a manifold, and the removal of the prefix removes it.
+    var isAddedToScope = false
+    /// The tenures at whose end the manifold is removed, because they cover the worker that has installed it.
+    var tenures: [TenureID] = []
     /// Where the manifold was declared, as `Module/File.swift:line`.
     package var site: String
     /// The file name of the plugin that declares the manifold, or nil if the manifold was compiled into the program.

@@ -14,7 +14,9 @@ extension Engine {
     /// `name` can also be a prefix, or a manifold that is not installed, for example one that another manifold needs.
     ///
     /// - Throws: `EngineError.unknownManifold` if the name is neither installed nor needed.
-    public func why(_ name: String) async throws(EngineError) -> Explanation { try await self.runner.why(name) }
+    public func why(_ name: String) async throws(EngineError) -> Explanation {
+        try await self.runner.why(name, for: self.caller)
+    }
 
     /// The errors that have ended the engine. `run` throws the first one. The others follow in the order in which they
     /// occurred.
@@ -62,7 +64,10 @@ extension EngineRunner {
         .map(\.name).sorted()
     }
 
-    package func why(_ name: String) throws(EngineError) -> Explanation {
+    package func why(_ name: String) throws(EngineError) -> Explanation { try self.why(name, for: .program) }
+
+    fileprivate func why(_ given: String, for caller: Caller) throws(EngineError) -> Explanation {
+        let name = self.machine.fullName(of: given, for: caller)
         if self.machine.isPrefix(name) { return self.machine.explain(prefix: name, now: self.clock.elapsed) }
         guard let id = self.machine.ids[name] else { throw .unknownManifold(name) }
         return self.machine.explain(id, now: self.clock.elapsed)
