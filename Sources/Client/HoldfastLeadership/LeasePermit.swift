@@ -15,6 +15,7 @@ struct LeasePermit: Permit {
     var deadlines: ProgramDeadlines { self.held.programDeadlines(stopsOnRequest: false) }
     var endReason: String { self.held.lossDescription }
     var isEnding: Bool { self.held.reasonToHandOver != nil }
+    var isLost: Bool { !self.held.isSafe }
 
     func changes() -> AsyncStream<Void> { self.held.changes() }
 

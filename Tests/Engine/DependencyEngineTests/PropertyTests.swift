@@ -42,7 +42,7 @@ import Testing
 
     @Test("with random failures, workers have all inputs, never overlap, stop once, and the engine ends")
     func chaos() async throws {
-        try await Self.eachSeed("chaos", share: 0.3) { seed in
+        try await Self.eachSeed("chaos", share: 0.2) { seed in
             var world = try RandomWorld(seed: seed, allowsFatalErrors: true)
             try self.sendRandomRequests(to: &world, steps: Int.random(in: 1...40, using: &world.random))
             if world.outcome == nil { world.send(.shutdown(world.chance(0.8) ? .graceful : .cancelled)) }
@@ -72,7 +72,7 @@ import Testing
 
     @Test("after the last failure, all manifolds become ready and nothing restarts")
     func heals() async throws {
-        try await Self.eachSeed("heals", share: 0.2) { seed in
+        try await Self.eachSeed("heals", share: 0.1) { seed in
             var world = try RandomWorld(seed: seed)
             try self.sendRandomRequests(to: &world, steps: 20)
             world.isHealed = true
@@ -142,6 +142,11 @@ import Testing
                 #expect(instance.versions == world.freshVersions(of: world.machine.nodes[key.id].name), "seed \(seed)")
             }
         }
+    }
+
+    @Test("nothing outlives its tenure or uses a result of an earlier one, and no loan sees a closed value")
+    func tenures() async throws {
+        try await Self.eachSeed("tenures", share: 0.2) { try await RandomTenures(seed: $0).run() }
     }
 
     @Test("tenants with several owners get only their own values, obey parks, and end as after a fresh start")

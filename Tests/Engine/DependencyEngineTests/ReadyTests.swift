@@ -214,5 +214,5 @@ import Testing
 }
 
 extension EngineRunner {
-    fileprivate var hasWaiters: Bool { !self.waiters.isEmpty }
+    var hasWaiters: Bool { !self.waiters.isEmpty }
 }

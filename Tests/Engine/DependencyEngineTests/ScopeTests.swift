@@ -149,7 +149,7 @@ import Testing
                 await #expect(throws: EngineError.self) { try await next.value }
                 guard isTooSlow else { return }
                 clock.advance(by: .seconds(10))
-                try await until(engine) { $0["north/a"]?.state == .parked }
+                await #expect(throws: CancellationError.self) { try await clock.sleep(for: .seconds(3_600)) }
             }
             try await until(engine) { $0["north/a"]?.state == .parked }
         }

@@ -31,6 +31,7 @@ private final class FakePermit: Permit {
     var deadlines: ProgramDeadlines { self.state.watched.current.deadlines }
     var endReason: String { "the test has ended the permit" }
     var isEnding: Bool { self.state.watched.current.isRequested }
+    var isLost: Bool { self.state.watched.current.isLost }
     var ended: End? { self.ending.withLock { $0 } }
 
     func changes() -> AsyncStream<Void> {

@@ -68,7 +68,7 @@ extension Engine {
     ///
     /// - Throws: `InstallError` for an unknown name, and for a prefix of the main graph or of a plugin.
     ///   `EngineError.failedStops` if a worker does not stop cleanly. That worker is still removed.
-    public func uninstall(_ name: String) async throws { try await self.runner.uninstall(name, by: self.caller) }
+    public func uninstall(_ name: String) async throws { try await self.runner.uninstall(name, through: self) }
 }
 
 extension EngineRunner {
@@ -80,35 +80,25 @@ extension EngineRunner {
         self.apply(try self.machine.plan(updating: prefix, to: graph, by: caller))
     }
 
-    fileprivate func uninstall(_ name: String, by caller: Caller) async throws {
-        let plan = try self.machine.plan(removing: name, by: caller)
+    fileprivate func uninstall(_ name: String, through engine: Engine) async throws {
+        let plan = try self.machine.plan(removing: name, by: engine.caller)
         let workers = plan.previous.compactMap { self.slots[$0].handle }
         let wereStarting = workers.map { $0.tasks.state.withLock { $0.stage == .startFunction } }
         self.apply(plan)
-        if self.workersDelayedByCaller.contains(where: { self.machine.stops(workers.map(\.id), onlyAfter: $0) }) {
-            return
-        }
+        if self.machine.stops(of: workers.map(\.id), waitFor: self.borrower(CallingTask(of: engine))) { return }
         var problems: [String: String] = [:]
         for (worker, wasStarting) in zip(workers, wereStarting) {
             try await self.wait(for: .ended(worker))
-            let (error, isLate) = worker.tasks.state.withLock {
-                ($0.error, $0.stage != .ended || $0.isCancelled && !wasStarting)
+            let (error, isLate, hasCancelledLoans) = worker.tasks.state.withLock {
+                ($0.error, $0.stage != .ended || $0.isCancelled && !wasStarting, $0.hasCancelledLoans)
             }
+            if hasCancelledLoans { problems[worker.log.manifold] = "a call of withValue had to be cancelled" }
             if isLate { problems[worker.log.manifold] = "it did not end in time" }
             if let failure = error.map({ MachineFailure($0) }), failure.isError {
                 problems[worker.log.manifold] = failure.message
             }
         }
         if !problems.isEmpty { throw EngineError.failedStops(problems) }
-    }
-
-    /// The workers that cannot end while the current task waits. These are the worker that the task belongs to, and the
-    /// workers whose values the task is using in `withValue`.
-    private var workersDelayedByCaller: [ManifoldID] {
-        let logs = Self.borrowed.map(\.log) + [WorkerContext.current?.log].compactMap(\.self)
-        return logs.compactMap { log in
-            self.machine.ids[log.manifold].flatMap { self.slots[$0].handle?.log === log ? $0 : nil }
-        }
     }
 
     /// Replaces the manifolds that the previous reload installed with `graph`, and restarts the workers whose

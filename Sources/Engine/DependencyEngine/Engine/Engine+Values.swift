@@ -1,11 +1,13 @@
+import HoldfastUtilities
+
 /// Gives the values of workers to code that has not declared them as inputs.
 extension Engine {
     /// Returns what a manifold provides. Nil if it is not ready, or provides another type.
     ///
-    /// The worker can stop while the caller uses the value. To prevent that, declare an input or use
-    /// `withValue(of:within:_:)`.
+    /// The worker can stop while the caller uses the value, and no lease covers that use. To prevent that, declare an
+    /// input or use `withValue(of:within:isolation:_:)`.
     public func currentValue<Value>(of resource: Resource<Value>) async -> Value? {
-        await self.runner.currentValue(of: self.resolve(resource))
+        await self.runner.currentValue(of: resource, for: self.caller)
     }
 
     /// Waits until a manifold is ready, and returns what it provides; see `currentValue(of:)`.
@@ -13,124 +15,190 @@ extension Engine {
     /// - Throws: The errors of `ready(_:within:)`, or `InstallError.typeMismatch`. During a shutdown,
     ///   `EngineError.ended` instead of waiting.
     public func value<Value>(of resource: Resource<Value>, within limit: Duration? = nil) async throws -> Value {
-        try await self.runner.value(of: self.resolve(resource), within: limit)
+        try await self.runner.value(of: resource, within: limit, for: self.caller)
     }
 
-    /// Calls `body` with what a manifold provides, and keeps its worker from stopping until `body` returns.
+    /// Lends what a manifold provides to `body`, and keeps its worker from stopping until `body` returns.
     ///
     /// ```swift
     /// try await engine.withValue(of: .database.under("tenants/north"), within: .seconds(5)) { try await $0.query() }
     /// ```
     ///
     /// Use this method if you cannot declare the value as an input, for example in a server that passes each request to
-    /// the worker of another tenant. If the worker must stop, the engine waits for `body` no longer than the `graceful`
-    /// time of `Manifold.stopping(graceful:cancelled:)`. `body` runs with the caller's isolation.
+    /// the worker of another tenant.
     ///
-    /// `limit` applies to the wait until the manifold is ready.
+    /// A stop waits for `body` for the `graceful` time of `Manifold.stopping(graceful:cancelled:)`, and then cancels
+    /// it. `body` is also cancelled if the worker ends by itself, or if a lease that covers the worker is lost. Such a
+    /// lease is released only after `body` has returned.
     ///
-    /// - Throws: The errors of `value(of:within:)` and of `body`.
+    /// - Parameters:
+    ///   - resource: The value to borrow.
+    ///   - limit: The longest wait until the manifold is ready.
+    ///   - isolation: The actor on which `body` runs. Do not pass this argument.
+    ///   - body: Uses the value. It runs in a child task, so its cancellation does not cancel the caller.
+    /// - Throws: The errors of `value(of:within:)` and of `body`. `EngineError.notReady` without a wait if the value
+    ///   depends on a standby, or can return only after the caller has ended. The same error replaces the
+    ///   `CancellationError` of a `body` that the engine has cancelled.
     public func withValue<Value, Result>(
         of resource: Resource<Value>,
         within limit: Duration? = nil,
+        isolation: isolated (any Actor)? = #isolation,
         _ body: (Value) async throws -> Result
     ) async throws -> Result {
-        try await self.runner.withValue(of: self.resolve(resource), within: limit, body)
-    }
-
-    private func resolve<Value>(_ resource: Resource<Value>) async -> Resource<Value> {
-        Resource(await self.fullName(of: resource.name))
+        let (value, loan) = try await self.runner.lend(resource, within: limit, through: self)
+        defer { self.runner.onThread { $0.end(loan) } }
+        return try await loan.run(isolation: isolation) { try await body(value) }
     }
 }
 
-extension EngineRunner {
-    /// The workers whose values the current task uses in `withValue`.
-    @TaskLocal static var borrowed: [WorkerHandle] = []
+/// What the engine can find out about the task that calls it.
+struct CallingTask: Sendable {
+    let workers: [WorkerLog]
+    let loans = Loan.enclosing
 
-    fileprivate func currentValue<Value>(of resource: Resource<Value>) -> Value? {
-        guard let id = self.machine.ids[resource.name], self.machine.nodes[id].isReady else { return nil }
+    /// Describes the current task.
+    init(of engine: Engine) { self.workers = [engine.worker, WorkerContext.current?.log].compactMap(\.self) }
+}
+
+/// A call of `Engine.withValue` that has not got its value yet.
+struct LoanRequest: Sendable {
+    let name: String
+    let task: CallingTask
+}
+
+extension EngineRunner {
+    fileprivate func currentValue<Value>(of resource: Resource<Value>, for caller: Caller) -> Value? {
+        let name = self.machine.fullName(of: resource.name, for: caller)
+        guard let id = self.machine.ids[name], self.machine.nodes[id].isReady else { return nil }
         return self.slots[id].output?.value(as: Value.self)
     }
 
-    fileprivate func value<Value>(of resource: Resource<Value>, within limit: Duration?) async throws -> Value {
-        try await self.waitForValue(of: resource, within: limit) { value, _ in value }
-    }
-
-    fileprivate nonisolated func withValue<Value, Result>(
-        of resource: Resource<Value>,
-        within limit: Duration?,
-        _ body: (Value) async throws -> Result
-    ) async throws -> Result {
-        if !Self.borrowed.isEmpty, let value = await self.valueKeptByCaller(resource) { return try await body(value) }
-        let (value, worker) = try await self.borrow(resource, within: limit)
-        defer { self.endBorrow(of: worker.id, log: worker.log) }
-        return try await Self.$borrowed.withValue(Self.borrowed + [worker]) { try await body(value) }
-    }
-
-    /// Returns the value for a nested call of `withValue` if the value's worker is stopping, but cannot end until an
-    /// outer `withValue` of the same task returns. Returns nil in all other cases. The nested call must use this old
-    /// value, because waiting for the worker's restart would deadlock.
-    private func valueKeptByCaller<Value>(_ resource: Resource<Value>) -> Value? {
-        guard let id = self.machine.ids[resource.name], self.machine.nodes[id].isStopping, self.slots[id].isPublished
-        else { return nil }
-        let isKept = Self.borrowed.contains {
-            self.slots[$0.id].handle === $0 && self.machine.stops([id], onlyAfter: $0.id)
-        }
-        return isKept ? self.slots[id].output?.value(as: Value.self) : nil
-    }
-
-    private func borrow<Value>(_ resource: Resource<Value>, within limit: Duration?) async throws -> (
-        Value, WorkerHandle
-    ) {
-        try await self.waitForValue(of: resource, within: limit) { value, worker in
-            self.machine.nodes[worker.id].borrowerCount += 1
-            return (value, worker)
-        }
-    }
-
-    private nonisolated func endBorrow(of id: ManifoldID, log: WorkerLog) {
-        self.onThread { engine in
-            guard engine.slots[id].handle?.log === log else { return }
-            // If the worker is not stopping, the end of this `withValue` call only decrements a counter. Update the
-            // counter directly then, because `process` would needlessly wake the readers of `changes()`.
-            if engine.machine.nodes[id].isRunning {
-                engine.machine.borrowEnded(id)
-            } else {
-                engine.process(.borrowEnded(id))
-            }
-        }
-    }
-
-    /// Waits until the provider of `resource` is ready, and calls `use` with its value and worker before the state can
-    /// change again.
-    private func waitForValue<Value, Result>(
-        of resource: Resource<Value>,
-        within limit: Duration?,
-        use: (Value, WorkerHandle) -> Result
-    ) async throws -> Result {
-        let (name, start) = (resource.name, self.clock.elapsed)
+    fileprivate func value<Value>(of resource: Resource<Value>, within limit: Duration?, for caller: Caller)
+        async throws
+        -> Value
+    {
+        let name = self.machine.fullName(of: resource.name, for: caller)
+        let deadline = limit.map { self.clock.elapsed + $0 }
         while true {
             if let id = self.machine.ids[name], self.machine.nodes[id].isReady, let worker = self.slots[id].handle {
-                if let value = self.currentValue(of: resource) { return use(value, worker) }
-                throw InstallError.typeMismatch(
-                    name: name,
-                    provided: "\(worker.manifold.outputType)",
-                    needed: "\(Value.self)",
-                    by: "the caller"
-                )
+                return try self.output(of: worker)
+            }
+            try await self.waitForValue(of: name, until: deadline)
+        }
+    }
+
+    fileprivate func lend<Value>(_ resource: Resource<Value>, within limit: Duration?, through engine: Engine)
+        async throws -> (Value, Loan)
+    {
+        let name = self.machine.fullName(of: resource.name, for: engine.caller)
+        let request = LoanRequest(name: name, task: CallingTask(of: engine))
+        let deadline = limit.map { self.clock.elapsed + $0 }
+        while true {
+            let borrower = self.borrower(request.task)
+            if let id = self.machine.ids[name], self.machine.canLend(id, to: borrower),
+                let worker = self.slots[id].handle
+            {
+                return (try self.output(of: worker), try self.beginLoan(from: worker))
             }
             try self.requireInstalled(name)
-            let remaining = limit.map { $0 - (self.clock.elapsed - start) }
-            do { try await self.wait(for: .ready([name], endsAtShutdown: true), within: remaining) } catch {
-                // If the manifold was removed during the wait, throw the same error as for a later call.
-                try self.requireInstalled(name)
-                throw error
+            if let id = self.machine.ids[name], let obstacle = self.machine.obstacle(toLoanOf: id, to: borrower) {
+                throw self.error(forLoanOf: name, obstacle: obstacle)
             }
+            try await self.waitForValue(of: name, until: deadline, loan: request)
+        }
+    }
+
+    private func error(forLoanOf name: String, obstacle: ManifoldID) -> EngineError {
+        guard self.machine.acceptsManifolds else { return .ended }
+        let cause = self.rootCause(of: self.machine.nodes[obstacle].name).text
+        let isStandby = self.machine.nodes[obstacle].isOff
+        return .notReady(
+            manifold: name,
+            cause: isStandby ? cause : "it can start only after this caller has ended: \(cause)"
+        )
+    }
+
+    private func output<Value: Sendable>(of worker: WorkerHandle) throws(InstallError) -> Value {
+        if let value = self.slots[worker.id].output?.value(as: Value.self) { return value }
+        throw .typeMismatch(
+            name: worker.log.manifold,
+            provided: "\(worker.manifold.outputType)",
+            needed: "\(Value.self)",
+            by: "the caller"
+        )
+    }
+
+    private func beginLoan(from worker: WorkerHandle) throws(EngineError) -> Loan {
+        let own = worker.manifold.isJob ? nil : worker.tasks.state.withLock { $0.ownCoverage }
+        let loan = Loan(lender: worker, coverages: worker.coverages + [own].compactMap(\.self))
+        // Add the loan before the check. If the permit is lost after the check, its holder then finds the loan. And a
+        // lender that has not ended still keeps the holder from releasing the permit.
+        for coverage in loan.coverages { coverage.add(loan) }
+        let hasEnded = worker.tasks.state.withLock { $0.stage == .ended }
+        if let lost = loan.coverages.first(where: { $0.permit.isLost || hasEnded }) {
+            for coverage in loan.coverages { coverage.remove(loan) }
+            throw .notReady(manifold: worker.log.manifold, cause: hasEnded ? "it has ended" : lost.permit.endReason)
+        }
+        self.slots[worker.id].loans[ObjectIdentifier(loan)] = loan
+        self.machine.beginLoan(of: worker.id)
+        if !self.machine.nodes[worker.id].isRunning { self.performChange() }
+        return loan
+    }
+
+    fileprivate func end(_ loan: Loan) {
+        let id = loan.lender.id
+        let wasAbandoned = self.slots[id].loans.removeValue(forKey: ObjectIdentifier(loan)) == nil
+        for coverage in loan.coverages { coverage.remove(loan) }
+        // If the worker is not stopping, the end of a loan only changes a counter. `process` would needlessly wake the
+        // readers of `changes()` then.
+        if !wasAbandoned, self.machine.nodes[id].isRunning { return self.machine.endLoans(of: id) }
+        self.process(.loanEnded(id, wasAbandoned: wasAbandoned))
+    }
+
+    /// Returns the task's workers and loans that have not ended.
+    func borrower(_ task: CallingTask) -> Borrower {
+        Borrower(
+            workers: task.workers.compactMap { log in
+                self.machine.ids[log.manifold].flatMap { self.slots[$0].handle?.log === log ? $0 : nil }
+            },
+            lenders: task.loans.filter {
+                $0.lender.engine === self && self.slots[$0.lender.id].loans[ObjectIdentifier($0)] != nil
+            }.map(\.lender.id)
+        )
+    }
+
+    /// Whether `lend` would no longer wait, apart from the reasons that `ReadyWaits` checks.
+    func mustStopWaiting(_ request: LoanRequest) -> Bool {
+        guard let id = self.machine.ids[request.name] else { return false }
+        return self.machine.obstacle(toLoanOf: id, to: self.borrower(request.task)) != nil
+    }
+
+    func wakeLoanWaiters(after actions: [MachineAction]) {
+        guard !self.loanWaits.isEmpty else { return }
+        var (hasNewStandby, hasNewStops) = (false, false)
+        for action in actions {
+            if case .obstacle(let id) = action, self.machine.nodes[id].isOff { hasNewStandby = true }
+            if case .stopsBegan = action { hasNewStops = true }
+        }
+        guard hasNewStandby || hasNewStops else { return }
+        for (id, request) in self.loanWaits where hasNewStandby || self.machine.delaysStops(self.borrower(request.task))
+        {
+            if self.mustStopWaiting(request) { self.endWait(id) }
+        }
+    }
+
+    /// Waits until a manifold is ready. It can have stopped again when this method returns.
+    private func waitForValue(of name: String, until deadline: Duration?, loan: LoanRequest? = nil) async throws {
+        try self.requireInstalled(name)
+        let remaining = deadline.map { $0 - self.clock.elapsed }
+        do { try await self.wait(for: .ready([name], endsAtShutdown: true), within: remaining, loan: loan) } catch {
+            // If the manifold was removed during the wait, throw the same error as for a later call.
+            try self.requireInstalled(name)
+            throw error
         }
     }
 
     private func requireInstalled(_ name: String) throws(EngineError) {
-        guard let id = self.machine.ids[name], self.machine.futureManifold(id, without: []) != nil else {
-            throw .unknownManifold(name)
-        }
+        guard self.machine.futureManifold(name, without: []) != nil else { throw .unknownManifold(name) }
     }
 }

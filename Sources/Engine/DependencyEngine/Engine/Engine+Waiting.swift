@@ -55,7 +55,8 @@ extension EngineRunner {
         try await self.wait(for: .ready(workers), within: limit)
     }
 
-    func wait(for condition: Condition, within limit: Duration? = nil) async throws {
+    /// - Parameter loan: Set if the wait is for a loan. It then also ends when that loan can begin or cannot be expected.
+    func wait(for condition: Condition, within limit: Duration? = nil, loan: LoanRequest? = nil) async throws {
         if self.isMet(condition) { return }
         self.lastWaiter += 1
         let id = self.lastWaiter
@@ -78,7 +79,10 @@ extension EngineRunner {
                     continuation.resume(throwing: CancellationError())
                 } else {
                     self.waiters[id] = Waiter(condition: condition, continuation: continuation)
+                    self.loanWaits[id] = loan
                     self.beginWait(id, for: condition)
+                    // The state may have changed since the caller's check; see `waitUntilFinished`.
+                    if let loan, self.mustStopWaiting(loan) { self.endWait(id) }
                 }
             }
         } onCancel: {
@@ -132,6 +136,7 @@ extension EngineRunner {
         for (id, outcome) in self.readyWaits.update(after: actions, in: self.machine) {
             self.endWait(id, with: outcome)
         }
+        self.wakeLoanWaiters(after: actions)
         for case .event(let event) in actions where event.kind == .engine {
             for (id, waiter) in self.waiters where self.isTooLate(for: waiter.condition) {
                 self.endWait(id, error: EngineError.ended)
@@ -163,6 +168,7 @@ extension EngineRunner {
     /// Resumes a waiting task. Does nothing if its wait has already ended.
     func endWait(_ id: UInt64, error: (any Error)? = nil) {
         self.readyWaits.remove(id)
+        self.loanWaits[id] = nil
         self.waiters.removeValue(forKey: id)?.continuation.resume(with: error.map { .failure($0) } ?? .success(()))
     }
 }

@@ -17,11 +17,15 @@ public final class Engine: Service {
 
     package let runner: EngineRunner
     let caller: Caller
+    /// Identifies the worker that has received this engine. Nil for the engine that a program has created.
+    let worker: WorkerLog?
 
     /// The clock of the engine. Its time begins when the engine is created.
     public var clock: EngineClock { self.runner.clock }
 
-    init(_ runner: EngineRunner, caller: Caller = .program) { (self.runner, self.caller) = (runner, caller) }
+    init(_ runner: EngineRunner, caller: Caller = .program, worker: WorkerLog? = nil) {
+        (self.runner, self.caller, self.worker) = (runner, caller, worker)
+    }
 
     /// Creates an engine without manifolds. Nothing starts before `run()`.
     ///

@@ -30,9 +30,18 @@ extension EngineRunner {
                 self.retract(id)
                 if let output = self.slots[id].output.take() { self.ended.values.append(output) }
                 for wait in exchange(&self.slots[id].endWaits, with: []) { self.endWait(wait) }
+            case .cancelLoans(let id):
+                for loan in self.slots[id].loans.values {
+                    loan.lender.tasks.state.withLock { $0.hasCancelledLoans = true }
+                    loan.cancel()
+                }
+            case .abandonLoans(let id):
+                for loan in exchange(&self.slots[id].loans, with: [:]).values {
+                    for coverage in loan.coverages { coverage.abandon(loan) }
+                }
             case .event(let event): self.report(event)
             case .finished: self.finish()
-            case .obstacle: break
+            case .obstacle, .stopsBegan: break
             }
         }
         self.wakeWaiters(after: actions)
@@ -88,9 +97,8 @@ extension EngineRunner {
             entries.append(InputValues.Entry(provider: name, content: content))
         }
         if self.machine.nodes[id].manifold?.needsEngine == true {
-            entries.append(
-                InputValues.Entry(provider: "", content: .engine(Engine(self, caller: self.machine.caller(id))))
-            )
+            let engine = Engine(self, caller: self.machine.caller(id), worker: self.slots[id].handle?.log)
+            entries.append(InputValues.Entry(provider: "", content: .engine(engine)))
         }
         return entries
     }

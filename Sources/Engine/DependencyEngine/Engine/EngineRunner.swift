@@ -18,6 +18,8 @@ package actor EngineRunner {
         var isPublished = false
         /// The ids of the `waiters` that wait for the end of `handle`.
         var endWaits: [UInt64] = []
+        /// The loans of the latest output that have neither ended nor been abandoned.
+        var loans: [ObjectIdentifier: Loan] = [:]
     }
 
     let logger: Logger
@@ -44,6 +46,8 @@ package actor EngineRunner {
     var readyWaits = ReadyWaits()
     /// The ids of the `waiters` that wait for `Condition.settled`.
     var settleWaits: [UInt64] = []
+    /// The `waiters` that wait for a loan, by their ids.
+    var loanWaits: [UInt64: LoanRequest] = [:]
     /// In a test, the real time after which a wait fails with an explanation.
     package var testWaitLimit: Duration?
     var lastWaiter: UInt64 = 0

@@ -69,7 +69,7 @@ extension EngineMachine {
 
     /// Splits manifolds into independent sets, so that no manifold has an input from another set. For example, the
     /// workers of two tenants can form two such sets.
-    private static func connectedParts(of users: [ManifoldID: [ManifoldID]]) -> [[ManifoldID]] {
+    static func connectedParts(of users: [ManifoldID: [ManifoldID]]) -> [[ManifoldID]] {
         var neighbours = users
         for (id, own) in users { for user in own { neighbours[user, default: []].append(id) } }
         var parts: [[ManifoldID]] = []
@@ -138,6 +138,7 @@ extension EngineMachine {
         bare.dependents = old.dependents
         bare.deferredDependents = old.deferredDependents
         bare.userCount = old.userCount
+        (bare.loanCount, bare.loanTimer, bare.areLoansCancelled) = (old.loanCount, old.loanTimer, old.areLoansCancelled)
         // Keep the generation, the counter that identifies each worker of this name. If it began at 0 again, a late
         // message from an old worker could be mistaken for a message from a new worker.
         bare.generation = old.generation

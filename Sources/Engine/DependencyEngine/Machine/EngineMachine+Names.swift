@@ -60,6 +60,7 @@ extension EngineMachine {
             && self.nodes[id].manifold == nil && self.pendingReplacements[id] == nil
             && self.nodes[id].dependents.isEmpty && self.nodes[id].deferredDependents.isEmpty
             && self.nodes[id].userCount == 0 && self.nodes[id].abandonedCount == 0 && !self.repeatedJobs.isDelayed(id)
+            && self.nodes[id].loanCount == 0
     }
 }
 

@@ -178,7 +178,7 @@ extension EngineMachine {
         if !missing.isEmpty {
             return "waits for " + missing.map { self.nodes[$0.provider].name }.abbreviated()
         }
-        if self.nodes[id].userCount > 0 { return self.waitingForUsersText(id) }
+        if self.nodes[id].userCount > 0 || self.nodes[id].loanCount > 0 { return self.waitingForUsersText(id) }
         if !self.hasRequiredInputs(id) {
             return "waits for the \(self.speaksOfPrograms ? "programs" : "workers") of the old declarations to end"
         }
@@ -188,11 +188,10 @@ extension EngineMachine {
     }
 
     private func waitingForUsersText(_ id: ManifoldID) -> String {
-        let users = self.nodes[id].dependents
-            .filter { self.nodes[$0.manifold].inputs[$0.input].isInUse }
-            .map(\.manifold)
+        let users = self.receivers(of: id)
         let awaited = users.isEmpty ? self.stopOrders.awaitedUsers(of: id).sorted() : users
-        let count = self.nodes[id].borrowerCount
+        let lenders = awaited.isEmpty ? self.stopGroups.awaitedLenders(of: id).union([id]) : [id]
+        let count = lenders.reduce(0) { $0 + self.nodes[$1].loanCount }
         let borrowers = count == 0 ? [] : [count == 1 ? "a request" : "\(count) requests"]
         return "waits for " + (borrowers + awaited.map { self.nodes[$0].name }).abbreviated() + " to end"
     }

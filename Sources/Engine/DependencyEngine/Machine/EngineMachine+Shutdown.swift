@@ -51,31 +51,12 @@ extension EngineMachine {
     }
 
     private mutating func beginGracefulShutdown() {
-        let first = self.nodes.indices.filter { self.nodes[$0].hasInstance }.flatMap { id in
-            self.nodes[id].manifold?.stopsFirst == true ? [id] : self.workersInFrontOfTenants(using: id)
+        let first = self.nodes.indices.filter {
+            self.nodes[$0].hasInstance && self.nodes[$0].manifold?.stopsFirst == true
         }
         self.shutdown.stoppingFirst = Set(self.allUsers(of: first, isFollowed: self.canUseProvider).keys)
         for id in self.shutdown.stoppingFirst.sorted() { self.requestStop(id, .shutdown) }
         if first.isEmpty { self.drainAll() }
-    }
-
-    /// Returns the workers that a shutdown must stop early, because they can pass requests to tenants. A tenant is a
-    /// set of workers under a prefix. A manifold with the input `.engine` can reach the tenants' values through the
-    /// engine. If `id` is such a manifold, the result contains `id` and its dependents.
-    ///
-    /// The result leaves out the tenants' workers and their providers, because those must keep running for the last
-    /// requests.
-    private func workersInFrontOfTenants(using id: ManifoldID) -> [ManifoldID] {
-        guard let manifold = self.nodes[id].manifold, manifold.needsEngine,
-            self.scopes.hasPrefixes(under: manifold.prefix)
-        else { return [] }
-        let start = manifold.prefix.map { "\($0)/" } ?? ""
-        var workers = Set(self.allUsers(of: [id], isFollowed: self.canUseProvider).keys)
-        var excluded = Array(workers.filter { self.nodes[$0].manifold?.prefix?.hasPrefix(start) == true })
-        while let next = excluded.popLast() {
-            if workers.remove(next) != nil { excluded += self.nodes[next].inputs.map(\.provider) }
-        }
-        return Array(workers)
     }
 
     private func canUseProvider(_ dependent: MachineNode.Dependent) -> Bool {
@@ -126,6 +107,8 @@ extension EngineMachine {
         self.shutdown.drainEndsAt = nil
         self.reportEngineState()
         for id in self.nodes.indices where !self.nodes[id].hasInstance { self.endSettling(id) }
+        // Order the earlier stops again, so that they belong to the same `StopGroups` group as all others.
+        self.newStops += self.nodes.indices.filter { self.nodes[$0].isStopping }
         for id in self.nodes.indices { self.requestStop(id, .shutdown) }
     }
 
@@ -151,6 +134,7 @@ extension EngineMachine {
         }
         self.shutdown.abandonsAllAt = self.now + limit
         self.stopAll()
+        for id in self.nodes.indices { self.cancelLoans(of: id) }
         // In a forced shutdown, a provider does not wait for the end of workers that only have a deferred handle to it.
         for id in self.nodes.indices { self.makeStopUrgent(id) }
         for id in self.nodes.indices {
@@ -170,12 +154,13 @@ extension EngineMachine {
         } else {
             self.shutdown.abandonsAllAt = nil
             for id in self.nodes.indices { self.askToStop(id) }
+            for id in self.nodes.indices { self.abandonLoans(of: id) }
             for id in self.nodes.indices where self.nodes[id].hasInstance { self.abandon(id) }
         }
     }
 
     mutating func finishIfDone() {
-        guard self.state == .stopping, self.instanceCount == 0 else { return }
+        guard self.state == .stopping, self.instanceCount == 0, self.loanCount == 0 else { return }
         for node in self.nodes where node.abandonedCount > 0 {
             self.failedStops[node.name] = "it was abandoned and may still run"
         }

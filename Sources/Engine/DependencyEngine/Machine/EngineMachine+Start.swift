@@ -68,6 +68,8 @@ extension EngineMachine {
             self.nodes[id].inputs[index].generation = self.readyGeneration(provider)
             if self.nodes[id].inputs[index].isInUse { self.nodes[provider].userCount += 1 }
         }
+        self.nodes[id].canBorrow = self.canBorrow(id)
+        self.nodes[id].areLoansCancelled = false
         self.nodes[id].tenures = self.inheritedTenures(of: id)
         self.setStateTimer(id, after: self.startDeadline(id))
         self.report(.starting, id)
@@ -118,6 +120,7 @@ extension EngineMachine {
         }
         if onPurpose {
             self.nodes[id].stateTimer = nil
+            if !wasOff { self.actions.append(.obstacle(id)) }
             self.startDelayedDependents(id)
         } else if wasOff, !self.nodes[id].isStandby {
             self.nodes[id].changeBegan = self.now

@@ -19,7 +19,6 @@ extension EngineMachine {
         // If the worker has not become ready, no other worker can be using it. Its stop is then marked as urgent, so
         // that it does not wait for its turn in the `StopOrder`.
         self.setState(id, .stopping(phase, MachineNode.Stop(reason: reason, isUrgent: !self.nodes[id].isReady)))
-        if self.nodes[id].borrowerCount > 0 { self.setStateTimer(id, after: self.nodes[id].stopDeadlines.graceful) }
         self.newStops.append(id)
         self.stopStandbys(after: id)
         self.endTenure(of: id)
@@ -31,23 +30,51 @@ extension EngineMachine {
     /// Call this only after all `requestStop` calls for the current message. Otherwise, a provider could be asked to
     /// end before the engine has recorded that its dependent must stop first.
     mutating func orderStops() {
-        guard !self.newStops.isEmpty else { return }
+        guard !self.newStops.isEmpty || !self.changedStops.isEmpty else { return }
         let new = exchange(&self.newStops, with: [])
-        let users = self.allUsers(of: self.waitingStops(affectedBy: new)) { self.stopsEarlier($0) }
-        let order = StopOrder(users: users) { self.nodes[$0].isStopping }
+        let regrouped = self.groupStops(new)
+        let waiting = self.waitingStops(affectedBy: new + exchange(&self.changedStops, with: []))
+        var order = self.stopOrder(for: waiting)
+        if self.stopGroups.removeCycles(in: order) { order = self.stopOrder(for: waiting) }
         let reordered = self.stopOrders.add(order)
-        for id in exchange(&self.undecidedStops, with: []) + reordered + new { self.askToStopInTurn(id) }
+        for id in exchange(&self.undecidedStops, with: []) + reordered + regrouped + new { self.askToStopInTurn(id) }
+        self.actions.append(.stopsBegan)
+    }
+
+    private func stopOrder(for ids: [ManifoldID]) -> StopOrder {
+        StopOrder(users: Self.edges(from: ids, next: self.earlierStops)) { $0 >= 0 && self.nodes[$0].isStopping }
     }
 
     /// Whether a stopping provider of `id` must wait until `id`, or the dependents of `id`, have ended. False if the
     /// worker of `id` keeps running, because such a worker continues without the provider.
     private func delaysProviders(_ id: ManifoldID) -> Bool { !self.nodes[id].isRunning || self.nodes[id].isFinishedJob }
 
-    /// Whether the `StopOrder` puts a dependent before its provider.
-    func stopsEarlier(_ dependent: MachineNode.Dependent) -> Bool {
-        guard self.delaysProviders(dependent.manifold) else { return false }
-        let input = self.nodes[dependent.manifold].inputs[dependent.input]
-        return !input.isHandle || !self.nodes[input.provider].endsWithLease
+    /// Returns the manifolds and gates that come directly before a manifold or a gate in the `StopOrder`.
+    private func earlierStops(than node: Int) -> [Int] {
+        guard node >= 0 else { return self.stopGroups.users(of: node) }
+        if self.nodes[node].endsWithLease {
+            // The group of a shutdown contains all workers, including those that the lease does not cover.
+            let gates = self.state == .running ? self.stopGroups.users(of: node) : []
+            return self.delayingUsers(of: node, includingHandles: false) + gates
+        }
+        let users = self.delayingUsers(of: node, includingHandles: true)
+        // This manifold has time to wait for the workers that its users skip because of their lease.
+        let skipped = Self.edges(from: users.filter { self.nodes[$0].endsWithLease }) {
+            self.nodes[$0].endsWithLease ? self.delayingUsers(of: $0, includingHandles: true) : []
+        }
+        return users + skipped.keys + self.stopGroups.users(of: node)
+    }
+
+    private func delayingUsers(of id: ManifoldID, includingHandles: Bool) -> [ManifoldID] {
+        (self.nodes[id].dependents + self.nodes[id].deferredDependents).filter {
+            self.delaysProviders($0.manifold)
+                && (includingHandles || !self.nodes[$0.manifold].inputs[$0.input].isHandle)
+        }.map(\.manifold)
+    }
+
+    /// The manifolds whose workers use the output of `id`.
+    func receivers(of id: ManifoldID) -> [ManifoldID] {
+        self.nodes[id].dependents.filter { self.nodes[$0.manifold].inputs[$0.input].isInUse }.map(\.manifold)
     }
 
     /// Searches `new` and their direct and indirect providers. Returns those manifolds that must stop, but whose
@@ -67,50 +94,31 @@ extension EngineMachine {
     /// - Parameter isFollowed: returns whether the search continues to this dependent.
     /// - Returns: The direct users of each manifold that was reached, including `ids`.
     func allUsers(of ids: [ManifoldID], isFollowed: (MachineNode.Dependent) -> Bool) -> [ManifoldID: [ManifoldID]] {
-        var users: [ManifoldID: [ManifoldID]] = [:]
-        var work = ids
-        while let id = work.popLast() {
-            guard users[id] == nil else { continue }
-            let own = (self.nodes[id].dependents + self.nodes[id].deferredDependents).filter(isFollowed).map(\.manifold)
-            users[id] = own
-            work += own
-        }
-        return users
-    }
-
-    private mutating func askToStopInTurn(_ id: ManifoldID) {
-        guard case .stopping(_, let stop) = self.nodes[id].state, self.nodes[id].userCount == 0 else { return }
-        guard self.nodes[id].borrowerCount == 0 || self.shutdown.isForced else { return }
-        if !stop.isUrgent, !self.newStops.isEmpty {
-            self.undecidedStops.append(id)
-        } else if stop.isUrgent || self.stopOrders.isTurn(of: id) {
-            self.askToStop(id)
+        Self.edges(from: ids) { id in
+            (self.nodes[id].dependents + self.nodes[id].deferredDependents).filter(isFollowed).map(\.manifold)
         }
     }
 
-    /// Called when a call of `Engine.withValue` no longer uses the output of the current worker.
-    mutating func borrowEnded(_ id: ManifoldID) {
-        // Do nothing if the count is already 0. `stopWaitingForBorrowers` resets it when a stopping worker has waited
-        // too long for calls of `Engine.withValue` to return.
-        guard self.nodes[id].borrowerCount > 0 else { return }
-        self.nodes[id].borrowerCount -= 1
-        self.askToStopInTurn(id)
+    /// Returns the successors of each node that can be reached from `roots`.
+    private static func edges(from roots: [Int], next: (Int) -> [Int]) -> [Int: [Int]] {
+        var (edges, work) = ([Int: [Int]](), roots)
+        while let node = work.popLast() {
+            guard edges[node] == nil else { continue }
+            let successors = next(node)
+            edges[node] = successors
+            work += successors
+        }
+        return edges
     }
 
-    /// Called when a worker must stop, but calls of `Engine.withValue` still use its output after its `graceful` time
-    /// limit. The stop then continues without waiting for these calls.
-    mutating func stopWaitingForBorrowers(of id: ManifoldID) {
-        guard exchange(&self.nodes[id].borrowerCount, with: 0) > 0 else { return }
-        let problem = "a call of withValue still used its value after \(self.nodes[id].stopDeadlines.graceful)"
-        self.report(.warning, id, reason: "stops now", error: problem)
-        self.nodes[id].stopError = problem
-        self.stopFailed(id, problem)
-        self.askToStopInTurn(id)
-    }
-
-    /// Whether at least one of the stopping manifolds in `ids` has to wait until the worker of `user` has ended.
-    func stops(_ ids: [ManifoldID], onlyAfter user: ManifoldID) -> Bool {
-        self.nodes[user].isStopping && self.allUsers(of: ids) { self.delaysProviders($0.manifold) }[user] != nil
+    mutating func askToStopInTurn(_ id: ManifoldID) {
+        guard case .stopping(_, let stop) = self.nodes[id].state, stop.progress == .waitingForDependents,
+            self.nodes[id].userCount == 0
+        else { return }
+        if !stop.isUrgent, !self.newStops.isEmpty { return self.undecidedStops.append(id) }
+        guard stop.isUrgent || self.stopOrders.isTurn(of: id) else { return }
+        let skipsGroup = stop.isUrgent || stop.endsWithLease && self.state != .running
+        if !self.waitForLoans(id, includingGroup: !skipsGroup) { self.askToStop(id) }
     }
 
     /// Speeds up the stop of a manifold. It still waits for the workers that have received its output directly, but no
@@ -296,7 +304,8 @@ extension EngineMachine {
         let wasReady = self.nodes[id].isReady
         if self.nodes[id].isPublished { self.actions.append(.retract(id)) }
         self.endSettling(id)
-        self.nodes[id].borrowerCount = 0
+        // The value is gone, so its loans get no time to finish.
+        self.cancelLoans(of: id)
         self.setDown(id, self.nodes[id].hold)
         if wasReady { self.stopStandbys(after: id) }
         self.endTenure(of: id)
@@ -321,16 +330,17 @@ extension EngineMachine {
         return unusedProviders
     }
 
+    /// Continues the stop or the restart of a manifold whose last user or last loan has ended.
+    mutating func continueWithoutUsers(_ id: ManifoldID) {
+        guard !self.nodes[id].hasInstance else { return self.askToStopInTurn(id) }
+        self.startIfPossible(id)
+        self.removedIDs.append(id)
+    }
+
     private mutating func continueAfterEnd(of id: ManifoldID, _ unusedProviders: [ManifoldID]) {
-        for provider in unusedProviders {
-            if self.nodes[provider].hasInstance {
-                self.askToStopInTurn(provider)
-            } else {
-                self.startIfPossible(provider)
-                self.removedIDs.append(provider)
-            }
-        }
-        for provider in self.stopOrders.remove(id) { self.askToStopInTurn(provider) }
+        let due = self.stopGroups.remove(id) + self.stopOrders.remove(id)
+        for provider in unusedProviders { self.continueWithoutUsers(provider) }
+        for provider in due { self.askToStopInTurn(provider) }
         // Find the dependents whose start is delayed because they wait for `id`. Do this before removing `id`, because
         // the removal takes `id` out of its groups, which deletes its links to the manifolds that need these groups.
         let settling = self.settlingDependents(of: id)
@@ -373,8 +383,7 @@ extension EngineMachine {
             guard case .stopping(let phase, var stop) = self.nodes[user].state, !stop.endsWithLease else { continue }
             stop.endsWithLease = true
             self.nodes[user].state = .stopping(phase, stop)
-            // Order this stop again, because it may have begun earlier for another reason.
-            self.newStops.append(user)
+            self.changedStops.append(user)
         }
     }
 }

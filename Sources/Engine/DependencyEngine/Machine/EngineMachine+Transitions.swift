@@ -30,7 +30,8 @@ extension EngineMachine {
         case .request(let request, let ids): for id in ids { self.transition(id, on: .request(request)) }
         case .parkPrefix(let prefix): self.park(prefix: prefix)
         case .resumePrefix(let prefix): self.resume(prefix: prefix)
-        case .borrowEnded(let id): self.borrowEnded(id)
+        case .loanEnded(let id, wasAbandoned: false): self.endLoans(of: id)
+        case .loanEnded(let id, wasAbandoned: true): self.abandonedInstanceEnded(id)
         case .fail(let id, let failure): self.transition(id, on: .fail(failure))
         case .worker(let id, let generation, let message) where self.isCurrent(id, generation):
             self.transition(id, on: .worker(message))
@@ -80,8 +81,6 @@ extension EngineMachine {
         case (_, .worker(.requestsBounce(let reason))): self.workerRequestsBounce(id, reason)
         case (.stopping(.starting, let stop), .worker(.started)), (.stopping(.starting, let stop), .worker(.standby)):
             self.cancelledStartReturned(id, stop)
-        case (.stopping(_, let stop), .timeout) where stop.progress == .waitingForDependents:
-            self.stopWaitingForBorrowers(of: id)
         case (.stopping(_, let stop), .timeout) where stop.progress == .requested: self.cancelSlowStop(id)
         case (.stopping, .worker(.lostPermit)): self.cancelAfterLoss(id)
 
@@ -110,6 +109,7 @@ extension EngineMachine {
         case (.running(.starting), .worker(.awaitsInput(let name))),
             (.running(.started), .worker(.awaitsInput(let name))):
             self.awaitInput(name, of: id)
+        case (.stopping, .worker(.lostPermitOfLoans)): self.cancelLoans(of: id)
         case (.running, .worker(.holdsPermit)): self.beginTenure(of: id)
         case (_, .worker(.finishedDraining)): self.stopWaitingForDrain(of: id)
         case (_, .worker(.needsTime(let time))): self.nodes[id].extendedUntil = self.now + time

@@ -41,10 +41,15 @@ package struct EngineMachine: Sendable {
     package var state = EngineState.idle
     /// The stops that were decided since the last call of `orderStops()`.
     var newStops: [ManifoldID] = []
+    /// The stops that `orderStops()` must order again, because they now end with a lease.
+    var changedStops: [ManifoldID] = []
     /// The stopping manifolds that could be asked to end now, unless a manifold in `newStops` must end before them.
     /// `orderStops()` checks this, and then asks them to end.
     var undecidedStops: [ManifoldID] = []
     var stopOrders = StopOrders()
+    var stopGroups = StopGroups()
+    /// The sum of `MachineNode.loanCount` over all nodes.
+    var loanCount = 0
     var repeatedJobs = RepeatedJobs()
     /// The tenures that have not ended.
     var tenures: [TenureID: Tenure] = [:]
@@ -174,6 +179,8 @@ extension EngineMachine {
             let id = timer.value
             if self.nodes[id].settleTimer == timer.id {
                 self.settleWindowEnded(id)
+            } else if self.nodes[id].loanTimer == timer.id {
+                self.loanTimeEnded(id)
             } else {
                 self.nodes[id].stateTimer = nil
                 self.transition(id, on: .timeout)
@@ -184,6 +191,7 @@ extension EngineMachine {
     private func isSet(_ timer: TimerHeap<ManifoldID>.Timer) -> Bool {
         let id = timer.value
         return self.nodes[id].stateTimer == timer.id || self.nodes[id].settleTimer == timer.id
+            || self.nodes[id].loanTimer == timer.id
     }
 
     /// Sets the timer for the current state of a manifold. The manifold gets the trigger `timeout` if it is still in

@@ -10,8 +10,8 @@ package enum EngineMessage: Sendable {
     case request(OperatorRequest, [ManifoldID])
     case parkPrefix(String)
     case resumePrefix(String)
-    /// A call of `Engine.withValue` no longer uses the output of the current worker.
-    case borrowEnded(ManifoldID)
+    /// A call of `Engine.withValue` no longer uses the output of this manifold.
+    case loanEnded(ManifoldID, wasAbandoned: Bool)
     /// Treat the running worker as if it had thrown this error.
     indirect case fail(ManifoldID, MachineFailure)
     /// A message from a start function or a worker. The generation shows whether the message comes from the current
@@ -32,6 +32,8 @@ package enum WorkerMessage: Sendable {
     case holdsPermit
     /// The lease that the worker works under is lost (see `Permit`), so the engine must cancel the worker now.
     case lostPermit
+    /// A lease that covers the worker's output is lost, so the engine must cancel the loans of that output now.
+    case lostPermitOfLoans
     /// The worker returned after the request to drain or to stop.
     case ended
     // The following cases are rare. `indirect` stores their values separately, so that all other messages use less
@@ -159,10 +161,17 @@ package enum MachineAction: Sendable {
     case cancel(ManifoldID)
     /// Stop waiting for a worker or start function that does not end.
     case abandon(ManifoldID)
+    /// Cancel the calls of `Engine.withValue` that use the output of this manifold.
+    case cancelLoans(ManifoldID)
+    /// Stop waiting for those calls.
+    case abandonLoans(ManifoldID)
+    /// Some workers have begun to stop. The engine must check whether a waiting call of `Engine.withValue` now delays
+    /// its own value.
+    case stopsBegan
     /// Remove the references to a worker or start function that has ended, so that its memory is released.
     case ended(ManifoldID)
-    /// The manifold was removed or parked, so it cannot become ready by itself. The engine must check whether a waiting
-    /// call of `Engine.ready` now has to throw an error.
+    /// The manifold was removed or parked, or has become a standby. The engine must check whether a waiting call of
+    /// `Engine.ready` or `Engine.withValue` now has to throw an error.
     case obstacle(ManifoldID)
     case event(MachineEvent)
     indirect case finished(MachineOutcome)

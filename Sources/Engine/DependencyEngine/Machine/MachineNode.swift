@@ -105,8 +105,13 @@ package struct MachineNode: Sendable {
     /// How many inputs of running workers use the output of this manifold. The count can be above 0 while the manifold
     /// is down, because its dependents may still be running after it has failed.
     var userCount = 0
-    /// How many calls of `Engine.withValue` use the output of the current worker.
-    var borrowerCount = 0
+    /// How many calls of `Engine.withValue` use the output of the latest worker. Abandoned ones are not counted.
+    var loanCount = 0
+    /// The timer at which those calls are cancelled, or abandoned if they have been cancelled.
+    var loanTimer: TimerID?
+    var areLoansCancelled = false
+    /// Whether the latest worker can call `Engine.withValue`; see `EngineMachine.canBorrow`.
+    var canBorrow = false
     /// The tenures that cover the latest worker, outermost first.
     var tenures: [TenureID] = []
     /// The tenure of the permit that the running worker holds itself.
@@ -263,6 +268,12 @@ extension MachineNode {
     /// Whether this is a job whose work is done. It no longer uses its inputs.
     var isFinishedJob: Bool { self.isReady && self.isJob }
 
+    /// Whether the worker has become ready, even if it is stopping now.
+    var wasReady: Bool { self.readySince != nil }
+
+    /// Whether the output has another type than `Void`.
+    var providesValue: Bool { self.manifold.map { $0.outputType != Void.self } ?? false }
+
     var readySince: Duration? { if case .ready(let since)? = self.phase { since } else { nil } }
 
     var hold: Hold? {
@@ -280,7 +291,7 @@ extension MachineNode {
     var mayStart: Bool {
         guard case .down(nil) = self.state else { return false }
         // Other workers may still use the output of the previous worker. They must end before the next worker starts.
-        return self.userCount == 0 && self.manifold != nil && !self.isBeingRemoved
+        return self.userCount == 0 && self.loanCount == 0 && self.manifold != nil && !self.isBeingRemoved
     }
 
     /// Whether the manifold is likely to be ready soon: it is installed, and nothing such as a failure or a request

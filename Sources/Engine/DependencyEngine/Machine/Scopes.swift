@@ -169,12 +169,6 @@ struct Scopes: Sendable {
         return prefixes
     }
 
-    /// Whether any prefix is nested under `prefix`. If `prefix` is nil, whether the graph has any prefix at all.
-    func hasPrefixes(under prefix: String?) -> Bool {
-        guard let prefix else { return !self.all.isEmpty }
-        return self.all[prefix]?.children.isEmpty == false
-    }
-
     /// The nearest parked prefix that contains the manifold or prefix with this name.
     func parkedPrefix(above name: String) -> String? { name.enclosingPrefixes.first { self.all[$0]?.isParked == true } }
 

@@ -64,6 +64,10 @@ struct StopOrder: Sendable {
         self.componentIndexes[id].map { self.components[$0].userCount == 0 } ?? true
     }
 
+    func areInCycle(_ first: ManifoldID, _ second: ManifoldID) -> Bool {
+        self.componentIndexes[first] == self.componentIndexes[second]
+    }
+
     /// The nearest workers that must end before this manifold stops.
     func awaitedUsers(of id: ManifoldID) -> [ManifoldID] {
         var (awaited, work, seen) = ([ManifoldID](), self.isTurn(of: id) ? [] : [id], Set([id]))

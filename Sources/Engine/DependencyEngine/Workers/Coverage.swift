@@ -1,15 +1,21 @@
 import HoldfastUtilities
 
-/// Tracks the workers and programs that work under one permit, such as a lease, so that the permit is not released
+/// A worker or a loan that works under a permit.
+protocol Covered: AnyObject, Sendable {
+    /// Asks the engine to cancel this work.
+    func permitWasLost()
+}
+
+/// Tracks the workers, loans and programs that work under one permit, such as a lease, so that the permit is not released
 /// while they still run. Thread-safe.
 ///
 /// A worker is *covered* by the permit if it has received the output of the permit's holder, directly or through other
 /// covered workers. Workers that reach the holder only through a deferred handle are not covered, because they do not
-/// restart with the holder.
+/// restart with the holder. A loan is covered if the holder or a covered worker provides its value.
 package final class Coverage: Sendable {
     private struct State {
-        var workers: [ObjectIdentifier: WorkerHandle] = [:]
-        /// The workers for which the engine no longer waits. They may still run.
+        var users: [ObjectIdentifier: any Covered] = [:]
+        /// The users for which the engine no longer waits. They may still run.
         var abandoned: Set<ObjectIdentifier> = []
         var programCount = 0
         var waiter: (isDone: @Sendable (State) -> Bool, result: FirstResult<Void>)?
@@ -23,26 +29,26 @@ package final class Coverage: Sendable {
 
     package init(_ permit: any Permit) { self.permit = permit }
 
-    var workers: [WorkerHandle] { self.state.withLock { Array($0.workers.values) } }
+    var users: [any Covered] { self.state.withLock { Array($0.users.values) } }
 
-    func add(_ worker: WorkerHandle) { self.change { $0.workers[ObjectIdentifier(worker)] = worker } }
+    func add(_ user: any Covered) { self.change { $0.users[ObjectIdentifier(user)] = user } }
 
-    func remove(_ worker: WorkerHandle) {
+    func remove(_ user: any Covered) {
         self.change { state in
-            state.workers[ObjectIdentifier(worker)] = nil
-            state.abandoned.remove(ObjectIdentifier(worker))
+            state.users[ObjectIdentifier(user)] = nil
+            state.abandoned.remove(ObjectIdentifier(user))
         }
     }
 
-    func abandon(_ worker: WorkerHandle) {
-        let id = ObjectIdentifier(worker)
-        self.change { if $0.workers.removeValue(forKey: id) != nil { $0.abandoned.insert(id) } }
+    func abandon(_ user: any Covered) {
+        let id = ObjectIdentifier(user)
+        self.change { if $0.users.removeValue(forKey: id) != nil { $0.abandoned.insert(id) } }
     }
 
     func countPrograms(_ difference: Int) { self.change { $0.programCount += difference } }
 
-    /// Waits until each covered worker has ended or was abandoned, even if the task is cancelled.
-    func untilWorkersHaveEnded() async { await self.wait(for: FirstResult()) { $0.workers.isEmpty } }
+    /// Waits until each covered worker and loan has ended or was abandoned, even if the task is cancelled.
+    func untilUsersHaveEnded() async { await self.wait(for: FirstResult()) { $0.users.isEmpty } }
 
     /// Stops the remaining programs, and then gives up the permit. This also works in a cancelled task. Call this when
     /// the covered workers have ended.
@@ -95,8 +101,8 @@ extension WorkerContext {
             // which holds the permit. But if one of them has failed, its own dependents may still be running when the
             // engine stops the current worker. This wait needs no time limit, because each of those workers has its own
             // limit.
-            if !coverage.workers.isEmpty { self.extendTimeLimit(by: .longestDelay) }
-            await coverage.untilWorkersHaveEnded()
+            if !coverage.users.isEmpty { self.extendTimeLimit(by: .longestDelay) }
+            await coverage.untilUsersHaveEnded()
             return errorInStop
         }
         self.extendTimeLimit(by: Permits.longestEnd)
@@ -108,11 +114,14 @@ extension WorkerContext {
         try await coverage.permit.untilRequested()
         self.bounce(coverage.permit.endReason)
         try await self.clock.sleep(for: coverage.permit.untilLost())
-        // Cancel the workers under the lost permit, except those that run an external program. Cancelling such a worker
-        // would kill its program before the end of the program's grace period.
-        for handle in coverage.workers where !(handle.started?.worker is any GuardedWorker) {
-            handle.sendUnlessEnded(.lostPermit)
-        }
+        for user in coverage.users { user.permitWasLost() }
+    }
+}
+
+extension WorkerHandle: Covered {
+    func permitWasLost() {
+        // Cancelling a worker that runs an external program would kill the program before the end of its grace period.
+        if !(self.started?.worker is any GuardedWorker) { self.sendUnlessEnded(.lostPermit) }
     }
 }
 

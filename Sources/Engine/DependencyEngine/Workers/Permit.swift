@@ -13,6 +13,8 @@ package protocol Permit: Sendable {
     var endReason: String { get }
     /// Whether the permit is lost, or another holder has requested it.
     var isEnding: Bool { get }
+    /// Whether no new work may begin under the permit.
+    var isLost: Bool { get }
 
     /// Returns a stream with one element now, and another one after each change of `deadlines`.
     func changes() -> AsyncStream<Void>
@@ -72,4 +74,10 @@ package struct Permits: Sendable {
     }
 
     func adding(_ coverages: [Coverage]) -> Permits { Permits(coverages: self.coverages + coverages) }
+
+    /// Returns a copy that also has these permits, and keeps the task's own permit.
+    func adding(missing coverages: [Coverage]) -> Permits {
+        let missing = coverages.filter { coverage in !self.coverages.contains { $0 === coverage } }
+        return Permits(coverages: self.coverages + missing, own: self.own)
+    }
 }

@@ -61,6 +61,8 @@ struct WorkerTasks: Sendable {
         /// worker. The flag is reset when the worker begins. So the worker can clean up even if its start function was
         /// cancelled.
         var isCancelled = false
+        /// Whether the engine has cancelled loans of the worker's output.
+        var hasCancelledLoans = false
         /// Whether the worker got a new task, because the task of its start function was cancelled.
         var hasSecondTask = false
         /// The task that checks repeatedly whether the worker is ready, and then whether it is alive.

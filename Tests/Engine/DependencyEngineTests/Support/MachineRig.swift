@@ -103,7 +103,9 @@ struct MachineRig {
             case .cancelStart(let id): self.line("cancel start of", id)
             case .cancel(let id): self.line("cancel", id)
             case .abandon(let id): self.line("abandon", id)
-            case .ended, .obstacle: break
+            case .cancelLoans(let id): self.line("cancel loans of", id)
+            case .abandonLoans(let id): self.line("abandon loans of", id)
+            case .ended, .obstacle, .stopsBegan: break
             case .event(let event): self.events.append(self.machine.engineEvent(from: event))
             case .finished(let outcome):
                 #expect(self.outcome == nil, "the engine has ended twice")

@@ -37,12 +37,18 @@ extension RandomWorld {
             after: after,
             collects: isCollector ? ["g"] : [],
             joins: isMember ? ["g"] : [],
+            outputType: isMember || self.chance(0.3) ? Void.self : Int.self,
             readiness: isSignalled ? .signalled : .started,
             policy: self.randomPolicy(),
             draining: self.chance(0.1) ? .seconds(2) : nil,
             // Some manifolds are jobs, as `Manifold.job` declares them.
             isJob: isSignalled && self.chance(0.5)
         )
+        manifold.needsEngine = self.chance(0.15)
+        // These inputs accept each type of output.
+        manifold.edges = manifold.edges.map {
+            $0.isGroup ? $0 : InputEdge(name: $0.name, kind: $0.kind, valueType: NamedInputs.self, isAfter: $0.isAfter)
+        }
         manifold.stopsFirst = self.chance(0.05)
         manifold.settings = [DeclaredSetting(self.random.next())]
         return manifold

@@ -30,6 +30,9 @@ extension RandomWorld {
                 self.violation("\(name) starts with the output of a worker that has ended or was asked to stop")
             }
         }
+        if self.loans.keys.contains(where: { $0.id == id }) {
+            self.violation("\(name) starts before its old loans have ended")
+        }
         for (key, other) in self.instances where !other.isAbandoned {
             let overlaps = key.id == id || other.received.contains { $0.provider == id }
             if overlaps { self.violation("\(name) starts before its old instance or an old dependent has ended") }

@@ -39,6 +39,7 @@ extension RandomWorld {
 
     func checkOrder(ofStop key: Key, _ instance: Instance) {
         guard !self.machine.shutdown.isForced, self.machine.state != .stopped else { return }
+        if self.loans[key] != nil { self.violation("\(self.machine.nodes[key.id].name) stops before its loans") }
         for (user, other) in self.instances where !other.isAbandoned && self.machine.isCurrent(user.id, user.generation)
         {
             let hasOutput = other.received.contains { $0 == (key.id, key.generation) }

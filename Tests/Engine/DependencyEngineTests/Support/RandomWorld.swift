@@ -13,7 +13,7 @@ struct RandomWorld {
     /// What a simulated worker or start function does next.
     enum Event {
         case startReturns, startThrows(any Error), signals, drains, ends((any Error)?), asksForBounce, waits,
-            endsStandby
+            endsStandby, lends, loanEnds
     }
 
     struct Instance {
@@ -55,6 +55,8 @@ struct RandomWorld {
     var starts = 0
     /// The manifolds that had a fatal error, in order.
     var fatalErrors: [ManifoldID] = []
+    /// The number of loans of each instance that have neither ended nor been abandoned.
+    private(set) var loans: [Key: Int] = [:]
     private var begun: [ManifoldID: Int] = [:]
     private var queue: [(at: Duration, key: Key, event: Event)] = []
 
@@ -119,8 +121,11 @@ struct RandomWorld {
     }
 
     private mutating func happen(_ key: Key, _ event: Event) {
+        if case .loanEnds = event { return self.endLoan(of: key) }
         guard let instance = self.instances[key] else { return }
         switch event {
+        case .loanEnds: break
+        case .lends: self.lend(key)
         case .startReturns:
             guard !instance.isRunning else { return }
             self.instances[key]?.isRunning = true
@@ -128,6 +133,7 @@ struct RandomWorld {
             let isStandby = self.chance(0.1)
             self.schedule(key, isStandby ? .endsStandby : .signals)
             if self.chance(0.2) { self.schedule(key, .waits) }
+            while !self.isHealed && self.chance(0.3) { self.schedule(key, .lends, within: .seconds(10)) }
             if !self.isHealed && self.chance(0.1) { self.schedule(key, .asksForBounce, within: .seconds(10)) }
             if !self.isHealed && self.chance(0.3) {
                 self.schedule(key, .ends(self.randomError()), within: .seconds(20))
@@ -156,6 +162,27 @@ struct RandomWorld {
             }
             self.end(key, instance, error)
         }
+    }
+
+    /// Begins a loan for a random worker, if the machine allows it. Some loans last longer than the time for a stop.
+    private mutating func lend(_ key: Key) {
+        let borrower = Borrower(
+            workers: [self.machine.nodes.indices.randomElement(using: &self.random) ?? 0],
+            lenders: self.loans.keys.map(\.id).sorted()
+        )
+        guard self.machine.isCurrent(key.id, key.generation), self.machine.canLend(key.id, to: borrower) else { return }
+        self.loans[key, default: 0] += 1
+        self.schedule(key, .loanEnds, within: .seconds(self.chance(0.8) ? 3 : 40))
+        self.step { machine in
+            machine.beginLoan(of: key.id)
+            return machine.takeActions()
+        }
+    }
+
+    private mutating func endLoan(of key: Key) {
+        guard let count = self.loans[key] else { return }
+        self.loans[key] = count > 1 ? count - 1 : nil
+        self.send(.loanEnded(key.id, wasAbandoned: false))
     }
 
     private mutating func end(_ key: Key, _ instance: Instance, _ error: (any Error)?) {
@@ -191,7 +218,8 @@ struct RandomWorld {
                 if self.outcome != nil { self.violation("the engine ends twice") }
                 self.outcome = outcome
             case .publish(let id): self.instances[self.key(id)]?.wasReady = true
-            case .retract, .ended, .obstacle, .event: break
+            case .abandonLoans(let id): self.loans[self.key(id)] = nil
+            case .retract, .ended, .obstacle, .event, .cancelLoans, .stopsBegan: break
             }
         }
     }

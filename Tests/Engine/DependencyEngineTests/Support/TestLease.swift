@@ -8,6 +8,8 @@ final class TestLease: Sendable {
 
         let token: UInt64
         let state = Watched.make(State.held)
+        /// Set this to lose the lease without waking its holder, as when its timer is late.
+        let hasExpired = Locked(false)
         private let onEnd: @Sendable (_ isUnused: Bool) -> Void
 
         fileprivate init(token: UInt64, onEnd: @escaping @Sendable (Bool) -> Void) {
@@ -18,6 +20,7 @@ final class TestLease: Sendable {
         var deadlines: ProgramDeadlines { ProgramDeadlines(stop: .zero, kill: .zero) }
         var endReason: String { "the test has ended the tenure" }
         var isEnding: Bool { self.state.watched.current >= .requested }
+        var isLost: Bool { self.state.watched.current == .lost || self.hasExpired.withLock { $0 } }
 
         func changes() -> AsyncStream<Void> { AsyncStream { $0.finish() } }
         func untilRequested() async throws { try await self.until(.requested) }
