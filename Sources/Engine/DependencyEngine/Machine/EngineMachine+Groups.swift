@@ -11,17 +11,25 @@ struct MachineGroup: Sendable {
 extension EngineMachine {
     /// Registers a new manifold with its resource groups: both the groups that it is a member of, and the groups that
     /// it needs. Each manifold that needs a group gets one input for each member of that group.
-    mutating func joinGroups(_ id: ManifoldID, _ manifold: SharedManifold) {
+    mutating func joinGroups(_ id: ManifoldID, _ manifold: SharedManifold, isReplacement: Bool) {
         for edge in manifold.groups {
             let group = self.identifyGroup(edge.group)
             self.groups[group].members.insert(id)
-            for user in self.groups[group].dependents.sorted() { self.connect(id, to: user, group) }
+            for user in self.groups[group].dependents.sorted() {
+                self.connect(id, to: user, group, isMissed: !isReplacement && self.missesNewMembers(user))
+            }
         }
         for edge in manifold.edges where edge.isGroup {
             let group = self.identifyGroup(edge.name)
             self.groups[group].dependents.insert(id)
             for member in self.groups[group].members.sorted() where member != id { self.connect(member, to: id, group) }
         }
+    }
+
+    /// Whether a manifold's next start need not wait for a member that arrives now. It waits if it has never run, or if
+    /// the change that adds the member also restarts it.
+    private func missesNewMembers(_ id: ManifoldID) -> Bool {
+        self.nodes[id].isRunning || self.nodes[id].startCount > 0 && self.nodes[id].changeBegan != self.now
     }
 
     /// Removes a manifold from all its groups. Call this only while the manifold does not run.
@@ -70,11 +78,11 @@ extension EngineMachine {
             .input
     }
 
-    private mutating func connect(_ member: ManifoldID, to user: ManifoldID, _ group: Int) {
+    private mutating func connect(_ member: ManifoldID, to user: ManifoldID, _ group: Int, isMissed: Bool = false) {
         // Do not add the input if `user` already has it. This happens if the member is replaced while the worker of
         // `user` still uses the member's old output, because `leaveGroups` keeps inputs that are in use.
         guard self.input(of: user, from: member, group) == nil else { return }
-        self.addInput(MachineNode.Input(provider: member, kind: .optional, group: group), to: user)
+        self.addInput(MachineNode.Input(provider: member, kind: .optional, group: group, isMissed: isMissed), to: user)
     }
 
     /// Removes the inputs of `id` that came from a resource group, if their provider has since left that group.

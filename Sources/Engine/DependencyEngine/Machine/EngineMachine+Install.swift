@@ -38,7 +38,8 @@ extension EngineMachine {
         }
         let added = new.map { self.add($0) }
         for id in leaving + added { self.startIfPossible(id) }
-        for id in settling where self.nodes[id].settleTimer != nil { self.startIfPossible(id) }
+        for id in settling where self.nodes[id].settleTimer != nil { self.continueSettling(id) }
+        self.orderStops()
         return stopped
     }
 
@@ -110,7 +111,7 @@ extension EngineMachine {
         }
         self.nodes[id].manifold = manifold
         if let prefix = manifold.name.parentPrefix { self.scopes.change(prefix) { $0.members.insert(id) } }
-        self.joinGroups(id, manifold)
+        self.joinGroups(id, manifold, isReplacement: isReplacement)
         self.checkForMissingNames(of: id)
         self.report(.installed, id)
         if let reason = manifold.parkReason {

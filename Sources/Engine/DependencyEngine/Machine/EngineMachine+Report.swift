@@ -183,7 +183,9 @@ extension EngineMachine {
             return "waits for the \(self.speaksOfPrograms ? "programs" : "workers") of the old declarations to end"
         }
         guard self.nodes[id].waitsForMembers else { return "waits for its optional inputs to settle" }
-        let members = self.nodes[id].inputs.filter(self.isRestartingMember).map { self.nodes[$0.provider].name }
+        let members = self.nodes[id].inputs.filter { self.isAwaitedMember($0, of: id) }.map {
+            self.nodes[$0.provider].name
+        }
         return "waits a few seconds for the start of " + (members.isEmpty ? "group members" : members.abbreviated())
     }
 

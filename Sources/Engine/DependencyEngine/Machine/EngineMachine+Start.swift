@@ -43,8 +43,8 @@ extension EngineMachine {
     /// Whether `input` is an optional input that is likely to be ready soon. If so, the manifold `id` should delay its
     /// start, because it would have to restart as soon as the input is ready.
     private func isExpected(_ input: MachineNode.Input, by id: ManifoldID) -> Bool {
-        if self.nodes[id].waitsForMembers { return self.isRestartingMember(input) }
-        return input.kind == .optional && self.nodes[input.provider].isExpected
+        if self.nodes[id].waitsForMembers { return self.isAwaitedMember(input, of: id) }
+        return input.kind == .optional && !input.isMissed && self.nodes[input.provider].isExpected
     }
 
     /// Whether the manifold must wait for the whole settle window (a short delay that collects changes of inputs)
@@ -67,6 +67,8 @@ extension EngineMachine {
             let provider = self.nodes[id].inputs[index].provider
             self.nodes[id].inputs[index].generation = self.readyGeneration(provider)
             if self.nodes[id].inputs[index].isInUse { self.nodes[provider].userCount += 1 }
+            let input = self.nodes[id].inputs[index]
+            self.nodes[id].inputs[index].isMissed = input.group != nil && !input.isInUse
         }
         self.nodes[id].canBorrow = self.canBorrow(id)
         self.nodes[id].areLoansCancelled = false
@@ -193,7 +195,8 @@ extension EngineMachine {
         case .backingOff, .parkedByVerdict, .failedTooOften: self.setHold(id, nil)
         }
         if self.nodes[id].inputs[dependent.input].kind == .optional, self.nodes[id].hasInstance {
-            if self.nodes[id].isRunning { self.beginSettling(id) }
+            guard self.nodes[id].isRunning else { return }
+            if self.nodes[id].waitsForMembers { self.continueSettling(id) } else { self.beginSettling(id) }
         } else {
             self.startIfPossible(id)
         }
@@ -203,12 +206,18 @@ extension EngineMachine {
 // MARK: Settle windows
 
 extension EngineMachine {
-    /// How long a manifold that needs a group delays its start for members that are restarting. Without this delay, the
-    /// manifold would start without these members, and restart when they are ready.
+    /// How long a manifold that needs a group delays its start or its restart for members that are starting. Without
+    /// this delay, the manifold would start without these members, and restart when they are ready.
     static let longestWaitForMembers = Duration.seconds(5)
 
+    /// Whether a manifold waits for this input before it starts or restarts. A manifold that is down does not wait for
+    /// the members that it has run without, because a series of new members would otherwise keep it down.
+    func isAwaitedMember(_ input: MachineNode.Input, of id: ManifoldID) -> Bool {
+        (self.nodes[id].isRunning || !input.isMissed) && self.isRestartingMember(input)
+    }
+
     /// Whether an input is a group member that is starting or restarting, and needs only time to become ready.
-    func isRestartingMember(_ input: MachineNode.Input) -> Bool {
+    private func isRestartingMember(_ input: MachineNode.Input) -> Bool {
         let id = input.provider
         guard input.group != nil, !self.nodes[id].isReady, self.nodes[id].hold == nil else { return false }
         if self.nodes[id].isOff || self.nodes[id].isStandby || self.nodes[id].inputs.contains(where: \.isAwaited) {
@@ -236,38 +245,54 @@ extension EngineMachine {
 
     /// Reacts to the changes of optional inputs that were collected in the settle window.
     ///
-    /// If the manifold is down, starts it if possible. If it runs and an optional input has changed, restarts it.
+    /// If the manifold is down, starts it if possible. If it runs and an optional input has changed, restarts it. In
+    /// both cases, it first waits once for the group members that are starting.
     mutating func settleWindowEnded(_ id: ManifoldID) {
-        if !self.nodes[id].hasInstance, !self.nodes[id].waitsForMembers,
-            self.nodes[id].inputs.contains(where: self.isRestartingMember)
+        let isRunning = self.nodes[id].isRunning
+        // Restart a worker only while the engine runs. During a shutdown, the worker could not start again.
+        guard !isRunning || self.state == .running && self.hasChangedInputs(id) else { return self.endSettling(id) }
+        if !self.nodes[id].waitsForMembers, self.nodes[id].inputs.contains(where: { self.isAwaitedMember($0, of: id) })
         {
             self.nodes[id].waitsForMembers = true
             self.nodes[id].settleTimer = self.timers.insert(id, at: self.now + Self.longestWaitForMembers)
             return
         }
         self.endSettling(id)
-        guard self.nodes[id].isRunning else { return self.startIfPossible(id, hasSettled: true) }
-        let hasChanged =
-            !self.nodes[id].isFinishedJob
-            && self.nodes[id].inputs.contains {
-                $0.kind == .optional && $0.generation != self.readyGeneration($0.provider)
-            }
-        if hasChanged, self.state == .running {
-            // Restart the worker only while the engine runs. During a shutdown, the worker could not start again.
+        if isRunning {
             self.requestStop(id, .optionalInputsChanged)
+        } else {
+            self.startIfPossible(id, hasSettled: true)
         }
     }
 
-    /// Starts the manifolds that have delayed their start only because `id` was likely to be ready soon. Does nothing
-    /// if `id` is still likely to be ready soon.
-    mutating func startDelayedDependents(_ id: ManifoldID) {
-        for dependent in self.settlingDependents(of: id) { self.startIfPossible(dependent) }
+    private func hasChangedInputs(_ id: ManifoldID) -> Bool {
+        !self.nodes[id].isFinishedJob
+            && self.nodes[id].inputs.contains {
+                $0.kind == .optional && $0.generation != self.readyGeneration($0.provider)
+            }
     }
 
-    /// The manifolds that need `id` and have delayed their start until the end of the settle window.
+    /// Starts or restarts a manifold that has waited for optional inputs, unless one of them is still expected.
+    mutating func continueSettling(_ id: ManifoldID) {
+        guard self.nodes[id].isRunning else { return self.startIfPossible(id) }
+        guard self.nodes[id].waitsForMembers else { return }
+        if let index = self.findInput(of: id, where: { self.isAwaitedMember($0, of: id) }) {
+            self.nodes[id].delayingInput = index
+        } else {
+            self.settleWindowEnded(id)
+        }
+    }
+
+    /// Starts or restarts the manifolds that have waited only because `id` was likely to be ready soon. Does nothing if
+    /// `id` is still likely to be ready soon.
+    mutating func startDelayedDependents(_ id: ManifoldID) {
+        for dependent in self.settlingDependents(of: id) { self.continueSettling(dependent) }
+    }
+
+    /// The manifolds that need `id`, and have delayed their start or wait for the members of a group.
     func settlingDependents(of id: ManifoldID) -> [ManifoldID] {
         self.nodes[id].dependents.map(\.manifold).filter {
-            self.nodes[$0].settleTimer != nil && !self.nodes[$0].hasInstance
+            self.nodes[$0].settleTimer != nil && (!self.nodes[$0].hasInstance || self.nodes[$0].waitsForMembers)
         }
     }
 }

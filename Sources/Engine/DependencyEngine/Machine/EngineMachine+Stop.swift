@@ -345,7 +345,8 @@ extension EngineMachine {
         // the removal takes `id` out of its groups, which deletes its links to the manifolds that need these groups.
         let settling = self.settlingDependents(of: id)
         if self.nodes[id].isBeingRemoved { self.removeOrReplace(id) }
-        for next in [id] + settling { self.startIfPossible(next) }
+        self.startIfPossible(id)
+        for dependent in settling { self.continueSettling(dependent) }
         for job in self.repeatedJobs.workerEnded(id) {
             self.startIfPossible(job)
             self.removedIDs.append(job)

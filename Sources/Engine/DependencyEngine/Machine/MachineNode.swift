@@ -17,6 +17,8 @@ package struct MachineNode: Sendable {
         /// The resource group that this input comes from, as an index in `EngineMachine.groups`. Nil if the manifold
         /// needs `provider` by its name.
         var group: Int?
+        /// Whether the latest worker has run without this member of a group. A restart does not wait for such a member.
+        var isMissed = false
         /// The index of the matching entry in the provider's `dependents` or `deferredDependents`.
         var position = 0
         /// Which generation of the provider's output the running worker has received. 0 if it has received none.
@@ -124,8 +126,8 @@ package struct MachineNode: Sendable {
     /// True if the latest worker had to stop because it used the output of a group member that has stopped. Other
     /// members may stop soon too, so the engine waits for the settle window before the next start.
     var hasLostMember = false
-    /// Whether the start is delayed because members of a group that this manifold needs are restarting. This delay
-    /// comes after the usual settle window, and `settleTimer` then holds its time limit.
+    /// Whether the start or restart is delayed because members of a group that this manifold needs are starting. This
+    /// delay comes after the usual settle window, and `settleTimer` then holds its time limit.
     var waitsForMembers = false
     /// When the latest start or stop began.
     var changeBegan = Duration.zero
