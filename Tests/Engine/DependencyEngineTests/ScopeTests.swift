@@ -135,6 +135,24 @@ import Testing
         }
     }
 
+    @Test("a worker that an update keeps also keeps its closure, and still gets reloaded settings")
+    func keptClosure() async throws {
+        let kept = Resource<Setting<[String]>>("settings")
+        try await withEngine { engine in
+            let graph = try await ReloadableGraph(["one"], in: engine) { settings in [.computed(kept) { settings }] }
+            let settings = try await engine.value(of: kept)
+            for address in ["old", "new"] {
+                try await engine.update(prefix: "north") {
+                    Manifold.computed(.a, needs: settings.count) { "\(address) \($0)" }
+                }
+            }
+            try await engine.bounce("north")
+            #expect(try await engine.value(of: .a.under("north")) == "old 1")
+            try await graph.reload(["one", "two"])
+            #expect(try await engine.value(of: .a.under("north")) == "old 2")
+        }
+    }
+
     @Test("a request delays the stop of its tenant, but no longer than the stop time", arguments: [false, true])
     func request(isTooSlow: Bool) async throws {
         try await withManualEngine(self.tenant("north").manifolds) { engine, clock in

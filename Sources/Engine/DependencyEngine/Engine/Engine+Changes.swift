@@ -21,9 +21,11 @@ extension Engine {
     /// Installs the manifolds of `graph` under a name prefix, such as `tenants/north`. If the prefix is already
     /// installed, adds, removes and restarts its workers so that they match `graph`. Does not wait for the workers.
     ///
-    /// Workers whose inputs and settings have not changed keep running. Nested prefixes that were installed by other
-    /// calls stay as they are. If `graph` declares a nested prefix that is not valid, only that prefix keeps its old
-    /// workers; see `GraphChanges.rejected`.
+    /// Only names, inputs, settings and options are compared. A worker that has not changed keeps running, and also
+    /// keeps its old closures for its later starts. To change a value, pass it in `needs:` as `Setting(value)`.
+    ///
+    /// Nested prefixes that were installed by other calls stay as they are. If `graph` declares a nested prefix that is
+    /// not valid, only that prefix keeps its old workers; see `GraphChanges.rejected`.
     ///
     /// A prefix of the main graph or of a plugin cannot be updated.
     ///

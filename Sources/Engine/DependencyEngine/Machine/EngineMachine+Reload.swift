@@ -33,7 +33,7 @@ extension EngineMachine {
         for prefix in plan.parkedPrefixes { self.scopes.change(prefix) { $0.isParked = true } }
         guard plan.isReload else {
             for id in plan.previous { self.reloadedNames.remove(self.nodes[id].name) }
-            return self.replace(plan.previous, with: plan.manifolds)
+            return self.replace(plan.previous, with: plan.manifolds, keepsClosures: true)
         }
         self.reloadedNames = Set(plan.manifolds.map(\.name))
         var (previous, manifolds) = (plan.previous, plan.manifolds)
@@ -46,10 +46,14 @@ extension EngineMachine {
             previous.insert(id)
             manifolds.append(SharedManifold(manifold))
         }
-        return self.replace(previous, with: manifolds)
+        return self.replace(previous, with: manifolds, keepsClosures: false)
     }
 
-    private mutating func replace(_ previous: Set<ManifoldID>, with manifolds: [SharedManifold]) -> GraphChanges {
+    /// - Parameter keepsClosures: Whether a manifold that has not changed keeps its old closures. A reload replaces them,
+    ///   because it warns about each changed setting that no worker needs, and advises a restart of its users.
+    private mutating func replace(_ previous: Set<ManifoldID>, with manifolds: [SharedManifold], keepsClosures: Bool)
+        -> GraphChanges
+    {
         var (leaving, changes) = (previous, GraphChanges())
         var (installed, replaced, outdated): ([SharedManifold], [ManifoldID], [ManifoldID]) = ([], [], [])
         var switched: [(id: ManifoldID, startsOnRequest: Bool)] = []
@@ -63,8 +67,9 @@ extension EngineMachine {
                 switched.append((id, manifold.startsOnRequest))
             }
             if let id, let old, manifold.value.isCompatible(with: old.value) {
-                if manifold.settings != old.settings, !manifold.isManualJob { outdated.append(id) }
-                self.redeclare(id, as: manifold)
+                let isSame = manifold.settings == old.settings
+                if !isSame, !manifold.isManualJob { outdated.append(id) }
+                self.redeclare(id, as: isSame && keepsClosures ? manifold.withClosures(of: old) : manifold)
             } else {
                 installed.append(manifold)
                 if let id { replaced.append(id) } else { changes.added.append(manifold.name) }
@@ -112,5 +117,15 @@ extension Manifold {
             self.groups.map(\.group) == other.groups.map(\.group)
         else { return false }
         return (self.readiness, self.liveness, self.deadlines) == (other.readiness, other.liveness, other.deadlines)
+    }
+}
+
+extension SharedManifold {
+    /// Returns a copy with the closures of `old`. The start function finds its settings by their sources, so those are
+    /// copied too.
+    fileprivate func withClosures(of old: SharedManifold) -> SharedManifold {
+        var copy = self.value
+        (copy.start, copy.classify, copy.settings) = (old.start, old.classify, old.settings)
+        return SharedManifold(copy)
     }
 }

@@ -65,7 +65,7 @@ public struct Manifold: Sendable {
     package var edges: [InputEdge]
 
     package let outputType: any Sendable.Type
-    let start: @Sendable @concurrent (InputValues) async throws -> StartedWorker
+    var start: @Sendable @concurrent (InputValues) async throws -> StartedWorker
     package var readiness = Readiness.started
     package var deadlines = StopDeadlines()
     package var startDeadline: Duration?
