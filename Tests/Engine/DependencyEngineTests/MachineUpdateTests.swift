@@ -99,7 +99,7 @@ import Testing
         }
         #expect(rig.take().isEmpty)
         #expect(rig.report == before)
-        #expect(rig.machine.pendingReplacements.isEmpty)
+        #expect(rig.machine.nodes.indices.allSatisfy { rig.machine.pendingReplacements[$0] == nil })
     }
 
     @Test(
@@ -119,7 +119,7 @@ import Testing
         var rig = try self.running()
         try rig.update(removing: ["b"], installing: [declare("b", needs: ["a"], site: "Second.swift:1")])
         try rig.update(removing: ["b"], installing: [declare("b", needs: ["x"], site: "Third.swift:1")])
-        #expect(rig.machine.pendingReplacements.count == 1)
+        #expect(rig.machine.pendingReplacements[rig.id("b")]?.site == "Third.swift:1")
         rig.ended("c", "b")
         #expect(rig.state("b") == .waiting, "the third declaration needs x, which is not installed")
         #expect(rig.node("b").manifold?.site == "Third.swift:1")

@@ -24,11 +24,11 @@ import Testing
                 for number in 0..<count { try self.add("t/\(number)", groups: ["routes"]) }
             }
 
-            mutating func add(_ prefix: String, groups: [String] = []) throws {
+            mutating func add(_ prefix: String, groups: [String] = [], site: String? = nil) throws {
                 let graph = Graph(prefix: prefix) {
-                    declare("db", needs: ["shared"])
-                    declare("cache", needs: ["db"], collects: ["own"])
-                    declare("web", needs: ["db", "cache"], joins: groups)
+                    declare("db", needs: ["shared"], site: site)
+                    declare("cache", needs: ["db"], collects: ["own"], site: site)
+                    declare("web", needs: ["db", "cache"], joins: groups, site: site)
                 }
                 self.apply(try self.machine.plan(updating: prefix, to: graph))
             }
@@ -66,7 +66,7 @@ import Testing
 
         @Test(
             "an event for all tenants costs the same for each, however many there are",
-            arguments: ["start", "ready", "restart", "failure", "removal"]
+            arguments: ["start", "ready", "restart", "failure", "update", "removal"]
         )
         func allTenants(event: String) throws {
             let costs = try [50, 400].map { count in
@@ -86,6 +86,10 @@ import Testing
                     case "restart": tenants.run(databases.map { .request(.bounce, $0) })
                     case "failure":
                         tenants.run(databases.map { .worker($0, generation: 1, .failed(MachineFailure(Broken()))) })
+                    case "update":
+                        // No worker ends before the last update, so all earlier replacements are still pending.
+                        for prefix in prefixes { try tenants.add(prefix, groups: ["routes"], site: "New.swift:1") }
+                        tenants.run()
                     default:
                         for prefix in prefixes { tenants.apply(try tenants.machine.plan(removing: prefix)) }
                         tenants.run()

@@ -28,15 +28,6 @@ extension EngineMachine {
         self.ids[name].flatMap { self.futureManifold($0, without: leaving) }
     }
 
-    /// Returns all declarations that are not installed yet: first those in `pendingReplacements`, and then `manifolds`.
-    /// A pending replacement is installed when the old worker with the same name has ended.
-    private func pendingManifolds(and manifolds: [SharedManifold], without leaving: Set<ManifoldID>) -> [SharedManifold]
-    {
-        if self.pendingReplacements.isEmpty { return manifolds }
-        let pending = self.pendingReplacements.filter { !leaving.contains($0.key) }.values
-        return pending.sorted { $0.name < $1.name } + manifolds
-    }
-
     /// Checks that no name is used twice.
     ///
     /// - Returns: For each name, the index of its manifold in `manifolds`.
@@ -68,17 +59,15 @@ extension EngineMachine {
                     try Self.check(edge, of: manifold, against: provider)
                 }
             }
+            for other in self.pendingReplacements.users(of: manifold.name, without: leaving) {
+                try Self.checkInputs(of: other, against: manifold)
+            }
             guard let id = self.ids[manifold.name] else { continue }
             for dependent in self.nodes[id].dependents + self.nodes[id].deferredDependents {
                 guard !self.nodes[dependent.manifold].isBeingRemoved,
                     let other = self.futureManifold(dependent.manifold, without: leaving)
                 else { continue }
                 try Self.checkInputs(of: other, against: manifold)
-            }
-        }
-        for other in self.pendingManifolds(and: [], without: leaving) {
-            for edge in other.edges where !edge.isGroup {
-                if let index = indices[edge.name] { try Self.check(edge, of: other, against: manifolds[index]) }
             }
         }
     }
@@ -107,7 +96,7 @@ extension EngineMachine {
     /// type than its group.
     private func checkGroups(_ manifolds: [SharedManifold], without leaving: Set<ManifoldID>) throws(InstallError) {
         var known: [String: GroupEdge] = [:]
-        for manifold in self.pendingManifolds(and: manifolds, without: leaving) {
+        for manifold in manifolds {
             for edge in manifold.groups
             where ObjectIdentifier(edge.valueType) != ObjectIdentifier(manifold.outputType) {
                 let output = GroupEdge(group: edge.group, valueType: manifold.outputType, site: manifold.site)
@@ -138,12 +127,13 @@ extension EngineMachine {
     }
 
     private func firstUse(of name: String, without leaving: Set<ManifoldID>) -> GroupEdge? {
-        guard let id = self.groupIDs[name] else { return nil }
         let stays = { self.stays($0, without: leaving) }
-        guard let user = self.groups[id].dependents.first(where: stays) ?? self.groups[id].members.first(where: stays),
-            let manifold = self.nodes[user].manifold
-        else { return nil }
-        return (manifold.neededGroups + manifold.groups).first { $0.group == name }
+        let group = self.groupIDs[name].map { self.groups[$0] }
+        let user = group?.dependents.first(where: stays) ?? group?.members.first(where: stays)
+        let manifold =
+            user.flatMap { self.nodes[$0].manifold }
+            ?? self.pendingReplacements.anyUser(ofGroup: name, without: leaving)
+        return manifold.flatMap { ($0.neededGroups + $0.groups).first { $0.group == name } }
     }
 
     private func stays(_ id: ManifoldID, without leaving: Set<ManifoldID>) -> Bool {
@@ -160,7 +150,7 @@ extension EngineMachine {
     private func checkCycles(_ manifolds: [SharedManifold], without leaving: Set<ManifoldID>) throws(InstallError) {
         let added = Dictionary(uniqueKeysWithValues: manifolds.map { ($0.name, $0) })
         var newMembers: [String: [String]] = [:]
-        for manifold in self.pendingManifolds(and: manifolds, without: leaving) {
+        for manifold in manifolds {
             for edge in manifold.groups { newMembers[edge.group, default: []].append(manifold.name) }
         }
         func providers(of name: String) -> [String] {
@@ -169,7 +159,8 @@ extension EngineMachine {
                 guard edge.isGroup else { return [edge.name] }
                 let members = self.groupIDs[edge.name].map { self.groups[$0].members } ?? []
                 return members.filter { self.stays($0, without: leaving) }.map { self.nodes[$0].name }
-                    + (newMembers[edge.name] ?? [])
+                    + self.pendingReplacements.members(of: edge.name, without: leaving).map(\.name)
+                    + newMembers[edge.name, default: []]
             }
         }
         guard Self.hasCycle(from: manifolds.map(\.name), providers: providers) else { return }

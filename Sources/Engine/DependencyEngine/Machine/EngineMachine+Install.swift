@@ -90,7 +90,7 @@ extension EngineMachine {
     mutating func removeOrReplace(_ id: ManifoldID) {
         let wasParked = self.nodes[id].hasOwnPark
         let parkReason = self.parkReasons[id]
-        let replacement = self.pendingReplacements.removeValue(forKey: id)
+        let replacement = self.pendingReplacements[id].take()
         self.remove(id)
         guard let replacement else { return }
         self.add(replacement, isReplacement: true)

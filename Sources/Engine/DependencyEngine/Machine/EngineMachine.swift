@@ -35,9 +35,7 @@ package struct EngineMachine: Sendable {
     var groupIDs: [String: Int] = [:]
     /// The indices in `groups` that new groups can use.
     var freeGroups: [Int] = []
-    /// The new declarations of manifolds that are being replaced. Each one is installed when the old worker of the
-    /// manifold has ended.
-    var pendingReplacements: [ManifoldID: SharedManifold] = [:]
+    var pendingReplacements = PendingReplacements()
     package var state = EngineState.idle
     /// The stops that were decided since the last call of `orderStops()`.
     var newStops: [ManifoldID] = []
