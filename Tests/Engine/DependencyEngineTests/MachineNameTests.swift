@@ -10,6 +10,14 @@ import Testing
         rig.events.filter { $0.kind == .warning }.map { "\($0.manifold) \($0.reason ?? "")" }.sorted()
     }
 
+    @Test("a tenant's empty group causes a warning if it hides an outer group with members", arguments: [false, true])
+    func hiddenGroup(hasMember: Bool) throws {
+        let tenant = Graph(prefix: "north") { declare("web", collects: ["filters"]) }
+        var rig = try MachineRig(tenant.manifolds + [declare("auth", joins: hasMember ? ["filters"] : [])])
+        rig.advance(.seconds(10))
+        #expect(self.warnings(rig).map { $0.contains("the outer group filters") } == (hasMember ? [true] : []))
+    }
+
     @Test("each misspelt input of any kind causes one warning with the most similar name, after 10 s")
     func misspelt() throws {
         var rig = try MachineRig([

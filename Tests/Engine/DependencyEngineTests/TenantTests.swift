@@ -80,6 +80,28 @@ import Testing
         }
     }
 
+    @Test("uninstall also waits for a worker that an earlier update has removed")
+    func earlierRemoval() async throws {
+        let gate = Gate()
+        let slow = ClosureWorker { _ in
+            await gate.pass()
+            throw Broken()
+        }
+        try await withEngine([.constant(.a.under("other"), "")], failing: ["shop"]) { engine in
+            try await engine.update(prefix: "shop") {
+                Manifold.constant(.a, "")
+                Graph(prefix: "eu") { Manifold("slow") { slow } }
+            }
+            try await engine.ready(["shop"])
+            try await engine.update(prefix: "shop") { Manifold.constant(.b, "") }
+            let removal = Task { try await engine.uninstall("shop") }
+            try await until(engine) { $0["shop/b"] == nil }
+            gate.open()
+            let error = await #expect(throws: EngineError.self) { try await removal.value }
+            #expect(error?.description == "workers did not stop cleanly: shop/eu/slow (broken)")
+        }
+    }
+
     @Test("the shutdown of an enclosing service group reaches a worker only after its users have ended")
     func enclosingGroup() async throws {
         let journal = Journal()

@@ -84,7 +84,10 @@ extension EngineRunner {
 
     fileprivate func uninstall(_ name: String, through engine: Engine) async throws {
         let plan = try self.machine.plan(removing: name, by: engine.caller)
-        let workers = plan.previous.compactMap { self.slots[$0].handle }
+        // An earlier update may have removed workers that are still stopping.
+        let earlier = plan.previousPrefixes.min().map(self.machine.scopes.manifolds) ?? []
+        let ids = plan.previous.union(earlier.filter { self.machine.futureManifold($0, without: []) == nil })
+        let workers = ids.compactMap { self.slots[$0].handle }
         let wereStarting = workers.map { $0.tasks.state.withLock { $0.stage == .startFunction } }
         self.apply(plan)
         if self.machine.stops(of: workers.map(\.id), waitFor: self.borrower(CallingTask(of: engine))) { return }

@@ -132,6 +132,15 @@ extension EngineMachine {
         guard let group = self.groupIDs[name], self.groups[group].members.isEmpty,
             self.checkedNames.updateValue(true, forKey: "group \(name)") == nil
         else { return }
+        let outer = self.nodes[user].manifold?.prefix?.enclosingPrefixes.map { "\($0)/\(edge.declaredName)" } ?? []
+        let hidden = (outer + [edge.declaredName]).first { other in
+            self.groupIDs[other].map { !self.groups[$0].members.isEmpty } ?? false
+        }
+        if let hidden {
+            let remedy =
+                "a scope never gets the members of the outer group \(hidden), so let an outer worker collect them"
+            return self.report(.warning, user, reason: "needs the group \(name), which has no members; \(remedy)")
+        }
         // When searching for a similar group name, consider only manifolds that could join the group, and not those of
         // other tenants.
         let others: [String] =
