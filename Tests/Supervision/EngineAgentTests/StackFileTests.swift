@@ -45,6 +45,40 @@ import Testing
         #expect(message.hasPrefix("stack:2: ") && message.contains(remedy), "\(message)")
     }
 
+    private static let leased = "a: {command: x, lease: l}\nm: {command: x, job: true, needs: a}\n"
+
+    @Test(
+        "a stack whose leases need not end up on one host is refused with a remedy",
+        arguments: [
+            ("b: {command: x, lease: l}", #"list a in "needs", or use another lease"#),
+            ("b: {command: x, after: a}", #"list a in "needs" instead"#),
+            ("b: {command: x, after: m}", #"list m in "needs" instead"#),
+            ("b: {command: x, after: a, lease: other}", #"list a in "needs" instead"#),
+            ("c: {command: x, needs: [a, b]}\nb: {command: x, lease: other}", #"list a in the "needs" of b"#),
+            ("c: {command: x, needs: [m, b]}\nb: {command: x, lease: other}", #"list a in the "needs" of b"#),
+            (
+                "d: {command: x, needs: [b, c]}\nb: {command: x, lease: b, needs: a}\nc: {command: x, lease: c, needs: a}",
+                #"list b in the "needs" of c"#
+            ),
+        ]
+    )
+    func separateLeases(text: String, remedy: String) {
+        let message = #expect(throws: ConfigurationError.self) { try self.read(Self.leased + text) }?.description ?? ""
+        #expect(message.hasPrefix("stack:3: ") && message.contains(remedy), "\(message)")
+    }
+
+    @Test(
+        "leases on one chain, leases of jobs, and shared leases of manual programs or slots are accepted",
+        arguments: [
+            "b: {command: x, lease: other}", "b: {command: x, lease: b, needs: m}\nc: {command: x, needs: [a, b]}",
+            "b: {command: x, needs: a, after: m}", "b: {command: x, lease: l, manual: true}",
+            "b: {command: x, lease: l, job: true}",
+            "b: {command: x, lease: s, slots: 2}\nc: {command: x, lease: s, slots: 2}",
+            "b: {command: x, lease: b, job: true}\nc: {command: x, needs: [a, b]}\nd: {command: x, after: b}",
+        ]
+    )
+    func compatibleLeases(text: String) throws { try self.read(Self.leased + text) }
+
     @Test("one error names all removed keys and their successors")
     func removedKeys() {
         let text =
@@ -56,9 +90,9 @@ import Testing
 
     @Test("the priority of another host makes no difference on this one")
     func otherHost() throws {
-        let programs = try self.read(
-            (1...2).map { "p\($0): {command: x, lease: l, priority: {other.invalid: \($0)}}\n" }.joined()
-        )
+        let programs = try (1...2).flatMap {
+            try self.read("p: {command: x, lease: l, priority: {other.invalid: \($0)}}")
+        }
         #expect(programs[0].behaviour == programs[1].behaviour)
     }
 
@@ -70,7 +104,7 @@ import Testing
         #expect(rows.map { String($0.1) }.sorted() == ProgramDeclaration.CodingKeys.allCases.map(\.rawValue).sorted())
         for row in rows {
             guard let value = row.2 else { continue }
-            let programs = try self.read("a: {command: x, lease: l}\nb: {command: x, lease: l, \(row.1): \(value)}")
+            let programs = try ["", ", \(row.1): \(value)"].flatMap { try self.read("a: {command: x, lease: l\($0)}") }
             #expect(programs[0].behaviour == programs[1].behaviour, "\(row.1)")
         }
     }

@@ -44,10 +44,11 @@ struct ProgramSet {
     var hasCluster: Bool { self.workers.contains(Resource<any ProgramLeases>.programLeases.name) }
 
     /// Everything that must be ready before these programs can start.
-    private func inputs(of names: [String]) -> Set<String> {
+    private func inputs(of names: [String], includingAfter: Bool = true) -> Set<String> {
         var (found, work) = (Set<String>(), names)
         while let name = work.popLast() {
-            work += (self.programs[name].map { $0.needs + $0.after } ?? []).filter { found.insert($0).inserted }
+            let direct = self.programs[name].map { includingAfter ? $0.needs + $0.after : $0.needs } ?? []
+            work += direct.filter { found.insert($0).inserted }
         }
         return found
     }
@@ -104,16 +105,68 @@ struct ProgramSet {
                 )
             }
         }
-        // Reject a program that needs another program with the same lease, because both could never hold it at once.
-        // This is allowed if the needed program is a job, because a job releases its lease before its dependents start.
-        guard let lease = program.lease,
-            let holder = self.inputs(of: [entry.name]).sorted().first(where: {
-                self.programs[$0]?.lease == lease && self.programs[$0]?.job == false
-            })
-        else { return }
+        try self.checkOwnLease(entry)
+        try self.checkCoveringLeases(entry)
+    }
+}
+
+// MARK: Leases
+
+/// Each program claims its lease on its own. These checks reject the files whose leases need not end up on one host.
+extension ProgramSet {
+    /// The programs whose leases cover a program, including that program itself. A job releases its lease before its
+    /// dependents start, so that lease does not count.
+    private func holders(covering name: String) -> Set<String> {
+        self.inputs(of: [name], includingAfter: false).union([name]).filter {
+            self.programs[$0]?.lease != nil && self.programs[$0]?.job == false
+        }
+    }
+
+    private func lease(of name: String) -> String { self.programs[name]?.lease ?? "" }
+
+    /// Rejects a program that names the lease of another program, because both could never hold it at once.
+    private func checkOwnLease(_ entry: ProgramEntry) throws(ConfigurationError) {
+        guard let lease = entry.declaration.lease else { return }
+        let others = self.programs.filter { $0.key != entry.name && $0.value.lease == lease && !$0.value.job }
+        if let holder = self.inputs(of: [entry.name]).intersection(others.keys).min() {
+            throw entry.error(
+                .lease,
+                "is already held by \(holder), for which \(entry.name) waits: remove the key, and list \(holder) in \"needs\""
+            )
+        }
+        func alwaysCompetes(_ program: ProgramDeclaration) -> Bool {
+            !program.job && !program.manual && program.slots == 1
+        }
+        // Report only one of the two programs. If one waits for the other, the check above reports it.
+        let rivals = others.filter {
+            $0.key < entry.name && alwaysCompetes($0.value) && !self.inputs(of: [$0.key]).contains(entry.name)
+        }
+        guard alwaysCompetes(entry.declaration), let rival = rivals.keys.min() else { return }
         throw entry.error(
             .lease,
-            "is already held by \(holder), for which \(entry.name) waits: remove the key, and list \(holder) in \"needs\""
+            "is also the lease of \(rival), so the two programs would never run together: remove the key, and list \(rival) in \"needs\", or use another lease"
+        )
+    }
+
+    private func checkCoveringLeases(_ entry: ProgramEntry) throws(ConfigurationError) {
+        let own = self.holders(covering: entry.name)
+        for name in entry.declaration.after {
+            guard let holder = self.holders(covering: name).subtracting(own).min() else { continue }
+            throw entry.error(
+                .after,
+                "contains \(name), which runs only with the lease \(self.lease(of: holder)), but \(entry.name) would keep running without that lease: list \(name) in \"needs\" instead"
+            )
+        }
+        // If the leases lie on one chain of `needs`, each holder is covered by the previous one.
+        let chain = own.map { (name: $0, holders: self.holders(covering: $0)) }.sorted {
+            ($0.holders.count, $0.name) < ($1.holders.count, $1.name)
+        }
+        guard let (first, second) = zip(chain, chain.dropFirst()).first(where: { !$1.holders.contains($0.name) }) else {
+            return
+        }
+        throw entry.error(
+            .needs,
+            "puts \(entry.name) under the leases \(self.lease(of: first.name)) and \(self.lease(of: second.name)), which can end up on different hosts: list \(first.name) in the \"needs\" of \(second.name)"
         )
     }
 }
