@@ -46,7 +46,7 @@ extension ControllerAgent {
             )
         }
         let configuration = settings.value
-        let metrics = MetricRegistry(prefix: "holdfast_", helps: AgentProcess.engineMetrics)
+        let metrics = MetricRegistry(prefix: "holdfast_", builtIn: AgentProcess.engineMetrics)
         let engine = Engine(logger: logger, metrics: metrics.factory)
         // The workers need an `EngineControl`, but the final one exists only after the plugins are loaded. So give the
         // workers a placeholder. `setControl` replaces the placeholder below, before any worker runs.

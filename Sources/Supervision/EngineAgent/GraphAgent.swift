@@ -47,7 +47,7 @@ struct GraphAgent<Program: Agent>: Supervised {
             }
             try await ProcessLock.acquire(directory: state)
         }
-        let metrics = MetricRegistry(prefix: "", helps: AgentProcess.engineMetrics, seriesLimit: 200_000)
+        let metrics = MetricRegistry(prefix: "", builtIn: AgentProcess.engineMetrics, seriesLimit: 200_000)
         _ = metrics.add { [process = ProcessMetrics()] in process.families }
         let standard: any MetricsFactory = metrics.factory
         let factory = try Program.metricsFactory(standard: standard)

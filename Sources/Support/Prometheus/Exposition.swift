@@ -72,7 +72,7 @@ package struct Exposition: Sendable {
         self.write("\n# TYPE ", name, " ", kind.rawValue, "\n")
         if isOpenMetrics, let unit = family.unit { self.write("# UNIT ", family.name, " ", unit.rawValue, "\n") }
         for sample in family.samples {
-            let size = sample.size
+            let size = family.isLimited ? sample.size : 0
             guard self.series + size <= self.seriesLimit else {
                 self.cut += size
                 continue

@@ -24,6 +24,8 @@ package struct MetricFamily: Sendable, Hashable {
     /// One sentence that describes the metric.
     package var help: String
     package var samples: [MetricSample]
+    /// Whether the samples count towards the limit of series on a page.
+    var isLimited = true
 
     package init(_ name: String, _ kind: Kind, unit: Unit? = nil, help: String, samples: [MetricSample] = []) {
         precondition(MetricName.isValid(name), "\(name) is not a valid name of a metric")

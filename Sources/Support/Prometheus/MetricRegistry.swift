@@ -23,11 +23,13 @@ package final class MetricRegistry: Sendable {
     /// - Parameters:
     ///   - prefix: Added to the names of metrics that are reported through swift-metrics, unless they already begin
     ///     with it.
-    ///   - helps: Descriptions of the metrics, by their names in swift-metrics.
+    ///   - builtIn: The names in swift-metrics of the program's built-in metrics, each with its description. These
+    ///     metrics must have a bounded number of series, because `seriesLimit` does not apply to them. So they never
+    ///     displace other metrics, and are never displaced.
     ///   - seriesLimit: The maximum number of lines with values in the result of `text`. It is also the maximum number
     ///     of series that are stored for swift-metrics.
-    package init(prefix: String, helps: [String: String] = [:], seriesLimit: Int = 5_000) {
-        self.reported = ReportedMetrics(prefix: prefix, helps: helps, seriesLimit: seriesLimit)
+    package init(prefix: String, builtIn: [String: String] = [:], seriesLimit: Int = 5_000) {
+        self.reported = ReportedMetrics(prefix: prefix, builtIn: builtIn, seriesLimit: seriesLimit)
         self.seriesLimit = seriesLimit
     }
 
@@ -74,17 +76,19 @@ private final class ReportedMetrics: MetricsFactory {
         var families: [String: MetricFamily] = [:]
         var metrics: [Series: any ReportedMetric] = [:]
         var series: [ObjectIdentifier: Series] = [:]
+        /// The number of `metrics` that count towards the limit.
+        var limitedCount = 0
         var dropped = 0
     }
 
     private let prefix: String
-    private let helps: [String: String]
+    private let builtIn: [String: String]
     private let seriesLimit: Int
     private let state = Locked(State())
 
-    init(prefix: String, helps: [String: String], seriesLimit: Int) {
+    init(prefix: String, builtIn: [String: String], seriesLimit: Int) {
         self.prefix = prefix
-        self.helps = helps
+        self.builtIn = builtIn
         self.seriesLimit = seriesLimit
     }
 
@@ -137,7 +141,9 @@ private final class ReportedMetrics: MetricsFactory {
 
     private func destroy(_ handler: AnyObject) {
         self.state.withLock { state in
-            if let series = state.series.removeValue(forKey: ObjectIdentifier(handler)) { state.metrics[series] = nil }
+            guard let series = state.series.removeValue(forKey: ObjectIdentifier(handler)) else { return }
+            state.metrics[series] = nil
+            if state.families[series.family]?.isLimited == true { state.limitedCount -= 1 }
         }
     }
 
@@ -154,23 +160,33 @@ private final class ReportedMetrics: MetricsFactory {
             family: name,
             labels: dimensions.map { MetricLabel(MetricName.made(from: $0.0), $0.1) }.sorted()
         )
-        let help = self.helps[label] ?? "\(label), as reported through swift-metrics."
         return self.state.withLock { state in
             if let metric = state.metrics[series] as? Metric { return metric }
             let metric = make()
             // Do not store a metric that cannot be exported. The caller still gets it, but its values appear nowhere. A
             // metric cannot be exported if its name is already used for another kind of metric, or if there are too
             // many series.
-            let hasOtherKind = state.families[name].map { $0.kind != kind } ?? false
-            guard !hasOtherKind, state.metrics[series] == nil, state.metrics.count < self.seriesLimit else {
+            let family = state.families[name] ?? self.family(name, kind, unit, label: label)
+            let hasRoom = !family.isLimited || state.limitedCount < self.seriesLimit
+            guard family.kind == kind, state.metrics[series] == nil, hasRoom else {
                 state.dropped += 1
                 return metric
             }
-            state.families[name] = MetricFamily(name, kind, unit: unit, help: help)
+            state.families[name] = family
+            if family.isLimited { state.limitedCount += 1 }
             state.metrics[series] = metric
             state.series[ObjectIdentifier(metric)] = series
             return metric
         }
+    }
+
+    private func family(_ name: String, _ kind: MetricFamily.Kind, _ unit: MetricFamily.Unit?, label: String)
+        -> MetricFamily
+    {
+        let help = self.builtIn[label]
+        var family = MetricFamily(name, kind, unit: unit, help: help ?? "\(label), as reported through swift-metrics.")
+        family.isLimited = help == nil
+        return family
     }
 
     private func name(_ label: String, _ kind: MetricFamily.Kind, _ unit: MetricFamily.Unit?) -> String {

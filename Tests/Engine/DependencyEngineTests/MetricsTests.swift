@@ -124,6 +124,21 @@ import Testing
         #expect(factory.timers.isEmpty)
     }
 
+    @Test("tenants share their timers until the last of them is removed")
+    func sharedTimers() throws {
+        var rig = try MachineRig([declare("north/db"), declare("tenants/south/db")])
+        rig.started("north/db", "tenants/south/db")
+        for (name, timerCount) in [("north/db", 3), ("tenants/south/db", 0)] {
+            try rig.update(removing: [name])
+            rig.ended(name)
+            let factory = TestMetrics()
+            self.take(rig, into: factory)
+            #expect(factory.timers.count == timerCount)
+            guard timerCount > 0 else { continue }
+            #expect(try factory.expectTimer("engine_ready_seconds", [("manifold", "*/db")]).values.count == 2)
+        }
+    }
+
     @Test("an engine records metrics only if it has a factory")
     func engine() async throws {
         let factory = TestMetrics()

@@ -5,7 +5,7 @@ import Testing
 @testable import HoldfastPrometheus
 
 @Suite struct MetricRegistryTests {
-    private let registry = MetricRegistry(prefix: "holdfast_", helps: ["engine_starts": "Starts."], seriesLimit: 60)
+    private let registry = MetricRegistry(prefix: "holdfast_", builtIn: ["engine_starts": "Starts."], seriesLimit: 60)
 
     @Test func `metrics reported through swift-metrics get the prefix and a base unit`() throws {
         let counter = Counter(label: "engine_starts", dimensions: [("manifold", "raft")], factory: registry.factory)
@@ -49,6 +49,21 @@ import Testing
         let read = try self.scrape()
         #expect(read.series.count <= 61)
         #expect((read.sum(of: "holdfast_metrics_dropped_series_total") ?? 0) >= 40)
+    }
+
+    @Test func `built-in metrics and other metrics never displace each other`() throws {
+        for label in ["engine_starts", "orders", "engine_starts"] {
+            for _ in 0..<59 {
+                Counter(
+                    label: label,
+                    dimensions: [("id", "\(UInt64.random(in: 0 ... .max))")],
+                    factory: registry.factory
+                ).increment()
+            }
+        }
+        let read = try self.scrape()
+        #expect(read.sum(of: "holdfast_engine_starts_total") == 118)
+        #expect(read.sum(of: "holdfast_orders_total") == 59)
     }
 
     @Test func `a collector is called for each scrape until it is removed`() throws {

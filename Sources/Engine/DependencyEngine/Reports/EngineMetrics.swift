@@ -2,7 +2,8 @@ import CoreMetrics
 
 /// Sends the events of an engine to a metrics backend.
 ///
-/// Each metric has the dimension `manifold`. `engine_state` also has the dimension `state`.
+/// Each metric has the dimension `manifold`. `engine_state` also has the dimension `state`. Workers under different
+/// prefixes share their timers, because a timer needs many series. For `north/server`, that dimension is `*/server`.
 ///
 /// | name | kind | meaning |
 /// |---|---|---|
@@ -15,14 +16,29 @@ import CoreMetrics
 /// | `engine_ready_seconds` | timer | from the call of the start function until the worker was ready |
 /// | `engine_stop_seconds` | timer | from the request to stop until the worker had ended |
 struct EngineMetrics {
+    private final class Timers: Sendable {
+        let name: String
+        let start: Timer
+        let ready: Timer
+        let stop: Timer
+
+        init(name: String, factory: any MetricsFactory) {
+            func timer(_ label: String) -> Timer {
+                Timer(label: label, dimensions: [("manifold", name)], preferredDisplayUnit: .seconds, factory: factory)
+            }
+            self.name = name
+            self.start = timer("engine_start_seconds")
+            self.ready = timer("engine_ready_seconds")
+            self.stop = timer("engine_stop_seconds")
+        }
+    }
+
     private struct Handles {
         let starts: Counter
         let failures: Counter
         let bounces: Counter
         let abandoned: Counter
-        let startSeconds: Timer
-        let readySeconds: Timer
-        let stopSeconds: Timer
+        let timers: Timers
         var states: [ManifoldState: Meter] = [:]
         var state = StateTracker()
         /// When the current start or stop began.
@@ -33,6 +49,8 @@ struct EngineMetrics {
 
     private let factory: any MetricsFactory
     private var manifolds: [String: Handles] = [:]
+    /// The timers by their names, with the number of manifolds that share them.
+    private var timers: [String: (timers: Timers, userCount: Int)] = [:]
 
     init(_ factory: any MetricsFactory) {
         self.factory = factory
@@ -44,7 +62,7 @@ struct EngineMetrics {
         // Remove this manifold's `Handles` from the dictionary while they change, and store them again at the end.
         // Otherwise, Swift would copy their dictionary `states`.
         var handles = self.manifolds.removeValue(forKey: name) ?? self.makeHandles(name)
-        if event.kind == .uninstalled { return Self.destroy(handles) }
+        if event.kind == .uninstalled { return self.destroy(handles) }
         let nanoseconds = (event.at - handles.since).attoseconds / 1_000_000_000
         switch event.kind {
         case .starting:
@@ -53,17 +71,17 @@ struct EngineMetrics {
             handles.hasStarted = true
             handles.hasFailed = false
             handles.since = event.at
-        case .started: handles.startSeconds.recordNanoseconds(nanoseconds)
+        case .started: handles.timers.start.recordNanoseconds(nanoseconds)
         case .ready:
             // If a worker is ready as soon as it has started, there is no `started` event. In this case, record here
             // how long the start function took.
-            if handles.state.state == .starting { handles.startSeconds.recordNanoseconds(nanoseconds) }
-            handles.readySeconds.recordNanoseconds(nanoseconds)
+            if handles.state.state == .starting { handles.timers.start.recordNanoseconds(nanoseconds) }
+            handles.timers.ready.recordNanoseconds(nanoseconds)
         case .stopping: handles.since = event.at
         // Record no stop duration if there was no `stopping` event. This happens if a worker ends by itself while the
         // engine still waits for the worker's dependents, and has not yet asked the worker to stop.
         case .stopped where handles.state.state != .stopping: break
-        case .stopped: handles.stopSeconds.recordNanoseconds(nanoseconds)
+        case .stopped: handles.timers.stop.recordNanoseconds(nanoseconds)
         case .failed:
             handles.failures.increment()
             handles.hasFailed = true
@@ -87,29 +105,31 @@ struct EngineMetrics {
         )
     }
 
-    private func makeHandles(_ name: String) -> Handles {
+    private mutating func makeHandles(_ name: String) -> Handles {
         let dimensions = [("manifold", name)]
         func counter(_ label: String) -> Counter {
             Counter(label: label, dimensions: dimensions, factory: self.factory)
         }
-        func timer(_ label: String) -> Timer {
-            Timer(label: label, dimensions: dimensions, preferredDisplayUnit: .seconds, factory: self.factory)
-        }
+        let sharedName = name.parentPrefix.map { "*" + name.dropFirst($0.count) } ?? name
+        let (timers, userCount) = self.timers[sharedName] ?? (Timers(name: sharedName, factory: self.factory), 0)
+        self.timers[sharedName] = (timers, userCount + 1)
         return Handles(
             starts: counter("engine_starts"),
             failures: counter("engine_failures"),
             bounces: counter("engine_bounces"),
             abandoned: counter("engine_abandoned"),
-            startSeconds: timer("engine_start_seconds"),
-            readySeconds: timer("engine_ready_seconds"),
-            stopSeconds: timer("engine_stop_seconds")
+            timers: timers
         )
     }
 
-    private static func destroy(_ handles: Handles) {
+    private mutating func destroy(_ handles: Handles) {
         for counter in [handles.starts, handles.failures, handles.bounces, handles.abandoned] { counter.destroy() }
-        for timer in [handles.startSeconds, handles.readySeconds, handles.stopSeconds] { timer.destroy() }
         for meter in handles.states.values { meter.destroy() }
+        let timers = handles.timers
+        self.timers[timers.name]?.userCount -= 1
+        guard self.timers[timers.name]?.userCount == 0 else { return }
+        self.timers[timers.name] = nil
+        for timer in [timers.start, timers.ready, timers.stop] { timer.destroy() }
     }
 }
 
