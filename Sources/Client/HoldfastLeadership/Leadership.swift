@@ -24,7 +24,7 @@ extension Manifold {
         fileID: StaticString = #fileID,
         line: UInt = #line
     ) -> Manifold {
-        var manifold = Manifold(
+        let manifold = Manifold(
             resource,
             needs: repeat each input,
             start: { (received: repeat (each I).Received) in
@@ -34,16 +34,49 @@ extension Manifold {
             fileID: fileID,
             line: line
         )
+        return manifold.asLeadership
+    }
+
+    /// Declares a leadership without a cluster, for a test. Pass the manifold to `Graph.replacing(_:)`.
+    ///
+    /// ```swift
+    /// let (leadership, grant) = Manifold.standaloneLeadership(.leadership)
+    /// let (held, lose) = HeldLease.standalone(token: 7)
+    /// grant(held)
+    /// ```
+    ///
+    /// The manifold is a standby until the test calls `grant`, and again after that lease has ended. The lease covers
+    /// the manifold's dependents, as a real one does. `grant` can be called from any thread.
+    public static func standaloneLeadership(
+        _ resource: Resource<HeldLease>,
+        fileID: StaticString = #fileID,
+        line: UInt = #line
+    ) -> (manifold: Manifold, grant: @Sendable (HeldLease) -> Void) {
+        let (granted, setter) = Watched<HeldLease?>.make(nil)
+        let worker = { @Sendable in
+            LeadershipWorker { context in
+                if granted.current?.isSafe != true { context.waits(for: "a lease from the test", onPurpose: true) }
+                for await case let held? in granted.changes() where held.isSafe {
+                    return LeasePermit(held: held, record: nil)
+                }
+                throw CancellationError()
+            }
+        }
+        let manifold = Manifold(resource, start: { worker() }, provides: { $0.lease }, fileID: fileID, line: line)
+        return (manifold.asLeadership, { setter.set($0) })
+    }
+
+    private var asLeadership: Manifold {
+        var manifold = self
         manifold.form = .lease
         return manifold.readiness(.signalled).restart(RestartPolicy(maximumDelay: .seconds(5)))
     }
 }
 
-/// Waits for the election's lease, and reports that it is ready when it holds the lease. The worker ends when this
-/// tenure ends.
+/// Waits for a lease, and reports that it is ready when it holds the lease. The worker ends when this tenure ends.
 private struct LeadershipWorker: StandbyWorker {
     let beginsAsStandby = true
-    let election: Election
+    let beginTenure: @Sendable (WorkerContext) async throws -> LeasePermit
     let permit = Locked<LeasePermit?>(nil)
 
     /// The held lease. The engine reads this property only when the worker is ready, so the lease is always set.
@@ -53,18 +86,27 @@ private struct LeadershipWorker: StandbyWorker {
     }
 
     func run(_ context: WorkerContext) async throws {
-        context.waits(for: "the lease \(self.election.lease)")
         try await context.untilStopped {
-            let (held, record) = try await self.election.beginTenure(logger: context.logger) {
-                context.waits(for: "the lease \(self.election.lease): \($0)", onPurpose: $0.hasHolder)
-            }
-            self.permit.withLock { $0 = LeasePermit(held: held, record: record) }
+            let permit = try await self.beginTenure(context)
+            self.permit.withLock { $0 = permit }
         }
         guard let permit = self.permit.withLock({ $0 }) else { return }
         try await context.run(under: permit) {
             context.endStandby()
             context.ready()
             await context.stop.wait()
+        }
+    }
+}
+
+extension LeadershipWorker {
+    init(election: Election) {
+        self.init { context in
+            context.waits(for: "the lease \(election.lease)")
+            let (held, record) = try await election.beginTenure(logger: context.logger) {
+                context.waits(for: "the lease \(election.lease): \($0)", onPurpose: $0.hasHolder)
+            }
+            return LeasePermit(held: held, record: record)
         }
     }
 }
