@@ -13,7 +13,10 @@ let package = Package(
                 .product(name: "HoldfastLeadership", package: "holdfast"),
             ]
         ),
-        .testTarget(name: "LeaderWorkerTests", dependencies: ["LeaderWorker"]),
+        .testTarget(
+            name: "LeaderWorkerTests",
+            dependencies: ["LeaderWorker", .product(name: "DependencyEngineTesting", package: "holdfast")]
+        ),
     ],
     swiftLanguageModes: [.v6]
 )
