@@ -15,15 +15,16 @@ postgres:
   stop-signal: SIGINT
   lease: orders
   lease-duration: 15s
+# This job runs once in each tenure.
 migration:
   command: psql -c 'CREATE TABLE IF NOT EXISTS orders (shipped boolean DEFAULT false)'
   environment: *database
   needs: [postgres]
   job: true
-# The lease covers this program, because it needs postgres. The finished migration alone would not pass the lease on.
+# The lease covers this program through the migration.
 web:
   command: gunicorn --bind 0.0.0.0:8000 web:application
   environment: *database
-  needs: [postgres, migration]
+  needs: [migration]
   probe: curl -fsS --noproxy '*' 127.0.0.1:8000
   watchdog: 15s

@@ -8,7 +8,7 @@ import ProcessWorkers
 
 /// Keeps competing for leases, and works while it holds them.
 ///
-///     BusyHolder lease|session|election|leadership
+///     BusyHolder lease|session|election|leadership|tenants
 ///     BusyHolder process PROGRAM ARGUMENT...
 @main struct BusyHolder {
     static func main() async throws {
@@ -34,11 +34,12 @@ import ProcessWorkers
             }
         case "process":
             try await Self.runEngine(election) { leadership in
-                .process("work-\(leadership.name)", needs: leadership) { _ in
+                Manifold.process("work-\(leadership.name)", needs: leadership) { _ in
                     Program(CommandLine.arguments[2], Array(CommandLine.arguments[3...]))
                 }
             }
-        default: try await Self.runEngine(election, dependent: Self.worker)
+        case "tenants": try await Self.runEngine(election, dependents: Self.tenants)
+        default: try await Self.runEngine(election) { Self.worker(needing: $0) }
         }
     }
 
@@ -76,14 +77,43 @@ import ProcessWorkers
         }
     }
 
+    /// Declares work that reaches the lease only through a job, a tenant that the leader installs, and a loan.
+    @GraphBuilder private static func tenants(needing leadership: Resource<HeldLease>) -> Graph {
+        let (lease, store) = (leadership.name, Resource<UInt64>("store"))
+        let takeover = Resource<UInt64>("takeover-\(lease)")
+        Manifold.job(takeover, needs: leadership) { $0.token }
+        Manifold.job("manager-\(lease)", needs: takeover, .engine) { (token, engine: Engine) in
+            try await engine.update(prefix: "tenant-\(lease)") {
+                Manifold.constant(store, token).stopping(graceful: .milliseconds(500))
+                Manifold("work") {
+                    ClosureWorker { context in
+                        try await context.untilStopped { await work(lease, token: token) }
+                        await context.stop.wait()
+                    }
+                }
+            }
+        }
+        Manifold("server-\(lease)", needs: .engine) { engine in
+            ClosureWorker { context in
+                while true {
+                    // This request ends only when it is cancelled, or when the file `stop` exists.
+                    try? await engine.withValue(of: store.under("tenant-\(lease)")) { await work(lease, token: $0) }
+                    try await context.clock.sleep(for: .milliseconds(100))
+                }
+            }
+        }
+    }
+
     private static func runEngine(
         _ election: @escaping @Sendable (Lease) -> Election,
-        dependent: (Resource<HeldLease>) -> Manifold
+        @GraphBuilder dependents: (Resource<HeldLease>) -> Graph
     ) async throws {
         let engine = Engine()
         for name in Scenario.leases {
             let leadership = Resource<HeldLease>(name)
-            try await engine.install([.leadership(leadership) { election(Lease(name)) }, dependent(leadership)])
+            try await engine.install(
+                dependents(leadership).adding { Manifold.leadership(leadership) { election(Lease(name)) } }
+            )
         }
         async let _: Void = engine.run()
         while true {
