@@ -8,7 +8,7 @@ extension Engine {
     /// The providers of their inputs can be installed later. This method does not wait for the workers.
     ///
     /// - Throws: `InstallError` if the graph is not valid, or if one of its names or prefixes is in use. Nothing is
-    ///   added then.
+    ///   added then. The same error if the calling worker's tenure has ended, or if its scope was removed.
     public func install(_ graph: Graph) async throws(InstallError) {
         try await self.runner.install(graph, owner: .runTime, by: self.caller)
     }
@@ -68,8 +68,9 @@ extension Engine {
     /// The caller may be one of the removed workers, or may use the value of such a worker in `withValue`. Waiting
     /// would then deadlock, so this method returns while the removed workers still run.
     ///
-    /// - Throws: `InstallError` for an unknown name, and for a prefix of the main graph or of a plugin.
-    ///   `EngineError.failedStops` if a worker does not stop cleanly. That worker is still removed.
+    /// - Throws: `InstallError` for an unknown name, for a name outside the calling worker's scope, for a prefix of the
+    ///   main graph or of a plugin, and after the calling worker's tenure. `EngineError.failedStops` if a worker does
+    ///   not stop cleanly, or if a loan of its value has to be cancelled. That worker is still removed.
     public func uninstall(_ name: String) async throws { try await self.runner.uninstall(name, through: self) }
 }
 
