@@ -76,6 +76,71 @@ import Testing
         }
     }
 
+    @Test("two requests get each other's values while these stop for separate reasons")
+    func crossedRequests() async throws {
+        try await withEngine([.constant(self.pool, 1), self.value(.a), self.value(.b)], clock: ManualClock()) {
+            engine in
+            @Sendable func request(_ own: Resource<String>, _ other: Resource<String>) async throws -> String {
+                try await engine.withValue(of: own) { _ in
+                    self.journal.append("holds")
+                    await self.journal.wait(for: "holds", count: 2)
+                    try await engine.bounce(own)
+                    self.journal.append("bounced")
+                    await self.journal.wait(for: "bounced", count: 2)
+                    return try await engine.withValue(of: other) { $0 }
+                }
+            }
+            async let first = request(.a, .b)
+            async let second = request(.b, .a)
+            let values = try await [first, second]
+            #expect(values == ["b", "a"])
+        }
+    }
+
+    @Test("a server's removal of a tenant returns when a shutdown makes that tenant wait for the server")
+    func removalInShutdown() async throws {
+        let gate = Gate()
+        let graph = Graph {
+            Manifold.constant(self.pool, 1)
+            Graph(prefix: "north") {
+                self.value(.a)
+                Manifold("slow", needs: .a) { _ in ClosureWorker { _ in await gate.pass() } }
+            }
+        }
+        let server = Manifold("server", needs: .engine) { engine in
+            ClosureWorker { context in
+                try await engine.uninstall("north")
+                await context.stop.wait()
+            }
+        }
+        try await withEngine(graph) { engine in
+            try await engine.ready(["north"])
+            try await engine.install([server])
+            try await until(engine) { $0["north/slow"]?.state == .stopping }
+            engine.shutdown()
+            try await until(engine) { $0.state == .stopping }
+            gate.open()
+        }
+    }
+
+    @Test("a request on a thread of its own gets a value that waits for its server, through the engine of a helper")
+    func unknownServer() async throws {
+        let server = Manifold("server", needs: .manager, self.pool) { engine, _ in
+            ClosureWorker { context in
+                await context.stop.wait()
+                guard context.generation == 1 else { return }
+                try await Task.detached { try await engine.withValue(of: .a, self.journal.append) }.value
+            }
+        }
+        try await withEngine([.constant(self.pool, 1), self.value(.a), .manager, server], clock: ManualClock()) {
+            engine in
+            try await engine.ready(["server", "a"])
+            try await engine.bounce(self.pool)
+            try await engine.ready(["server"])
+        }
+        #expect(self.journal.lines.first == "a")
+    }
+
     @Test("a wait for a value that can start only after the caller's loan fails", arguments: [false, true])
     func endlessWait(stopsLater: Bool) async throws {
         let slow = Manifold.computed(.b, needs: self.pool) { _ in

@@ -65,8 +65,8 @@ extension Engine {
     /// Removes a manifold, or a prefix with everything that its declaration contains, and waits until their workers
     /// have ended.
     ///
-    /// The caller may be one of the removed workers, or may use the value of such a worker in `withValue`. Waiting
-    /// would then deadlock, so this method returns while the removed workers still run.
+    /// The removed workers may have to wait for the caller: it may be one of them, use one of their values in
+    /// `withValue`, or stop before them in a shutdown. This method then returns while they still run.
     ///
     /// - Throws: `InstallError` for an unknown name, for a name outside the calling worker's scope, for a prefix of the
     ///   main graph or of a plugin, and after the calling worker's tenure. `EngineError.failedStops` if a worker does
@@ -91,10 +91,13 @@ extension EngineRunner {
         let workers = ids.compactMap { self.slots[$0].handle }
         let wereStarting = workers.map { $0.tasks.state.withLock { $0.stage == .startFunction } }
         self.apply(plan)
-        if self.machine.stops(of: workers.map(\.id), waitFor: self.borrower(CallingTask(of: engine))) { return }
+        let task = CallingTask(of: engine)
+        if self.machine.stops(of: workers.map(\.id), waitFor: self.borrower(task)) { return }
         var problems: [String: String] = [:]
         for (worker, wasStarting) in zip(workers, wereStarting) {
-            try await self.wait(for: .ended(worker))
+            try await self.wait(for: .ended(worker), checked: CheckedWait(purpose: .end(worker), task: task))
+            // The wait ends early if the worker now waits for the caller, for example because a shutdown has begun.
+            guard self.slots[worker.id].handle !== worker else { return }
             let (error, isLate, hasCancelledLoans) = worker.tasks.state.withLock {
                 ($0.error, $0.stage != .ended || $0.isCancelled && !wasStarting, $0.hasCancelledLoans)
             }

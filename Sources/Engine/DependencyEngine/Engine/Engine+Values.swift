@@ -60,9 +60,16 @@ struct CallingTask: Sendable {
     init(of engine: Engine) { self.workers = [engine.worker, WorkerContext.current?.log].compactMap(\.self) }
 }
 
-/// A call of `Engine.withValue` that has not got its value yet.
-struct LoanRequest: Sendable {
-    let name: String
+/// A wait that must end if it would last for ever, for example because a stop has begun to wait for the waiting task.
+struct CheckedWait: Sendable {
+    enum Purpose {
+        /// A call of `withValue` waits for the manifold with this name.
+        case loan(String)
+        /// A call of `uninstall` waits for the end of this worker.
+        case end(WorkerHandle)
+    }
+
+    let purpose: Purpose
     let task: CallingTask
 }
 
@@ -91,7 +98,7 @@ extension EngineRunner {
         async throws -> (Value, Loan)
     {
         let name = self.machine.fullName(of: resource.name, for: engine.caller)
-        let request = LoanRequest(name: name, task: CallingTask(of: engine))
+        let request = CheckedWait(purpose: .loan(name), task: CallingTask(of: engine))
         let deadline = limit.map { self.clock.elapsed + $0 }
         while true {
             let borrower = self.borrower(request.task)
@@ -104,7 +111,7 @@ extension EngineRunner {
             if let id = self.machine.ids[name], let obstacle = self.machine.obstacle(toLoanOf: id, to: borrower) {
                 throw self.error(forLoanOf: name, obstacle: obstacle)
             }
-            try await self.waitForValue(of: name, until: deadline, loan: request)
+            try await self.waitForValue(of: name, until: deadline, checked: request)
         }
     }
 
@@ -167,31 +174,37 @@ extension EngineRunner {
         )
     }
 
-    /// Whether `lend` would no longer wait, apart from the reasons that `ReadyWaits` checks.
-    func mustStopWaiting(_ request: LoanRequest) -> Bool {
-        guard let id = self.machine.ids[request.name] else { return false }
-        return self.machine.obstacle(toLoanOf: id, to: self.borrower(request.task)) != nil
+    func mustStopWaiting(_ wait: CheckedWait) -> Bool {
+        let borrower = self.borrower(wait.task)
+        switch wait.purpose {
+        case .loan(let name):
+            guard let id = self.machine.ids[name] else { return false }
+            return self.machine.canLend(id, to: borrower) || self.machine.obstacle(toLoanOf: id, to: borrower) != nil
+        case .end(let worker):
+            return self.slots[worker.id].handle === worker && self.machine.stops(of: [worker.id], waitFor: borrower)
+        }
     }
 
-    func wakeLoanWaiters(after actions: [MachineAction]) {
-        guard !self.loanWaits.isEmpty else { return }
+    func wakeCheckedWaiters(after actions: [MachineAction]) {
+        guard !self.checkedWaits.isEmpty else { return }
         var (hasNewStandby, hasNewStops) = (false, false)
         for action in actions {
             if case .obstacle(let id) = action, self.machine.nodes[id].isOff { hasNewStandby = true }
             if case .stopsBegan = action { hasNewStops = true }
         }
         guard hasNewStandby || hasNewStops else { return }
-        for (id, request) in self.loanWaits where hasNewStandby || self.machine.delaysStops(self.borrower(request.task))
-        {
+        for (id, request) in self.checkedWaits
+        where hasNewStandby || self.machine.delaysStops(self.borrower(request.task)) {
             if self.mustStopWaiting(request) { self.endWait(id) }
         }
     }
 
     /// Waits until a manifold is ready. It can have stopped again when this method returns.
-    private func waitForValue(of name: String, until deadline: Duration?, loan: LoanRequest? = nil) async throws {
+    private func waitForValue(of name: String, until deadline: Duration?, checked: CheckedWait? = nil) async throws {
         try self.requireInstalled(name)
         let remaining = deadline.map { $0 - self.clock.elapsed }
-        do { try await self.wait(for: .ready([name], endsAtShutdown: true), within: remaining, loan: loan) } catch {
+        do { try await self.wait(for: .ready([name], endsAtShutdown: true), within: remaining, checked: checked) } catch
+        {
             // If the manifold was removed during the wait, throw the same error as for a later call.
             try self.requireInstalled(name)
             throw error

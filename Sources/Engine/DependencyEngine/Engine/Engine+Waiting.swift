@@ -55,8 +55,8 @@ extension EngineRunner {
         try await self.wait(for: .ready(workers), within: limit)
     }
 
-    /// - Parameter loan: Set if the wait is for a loan. It then also ends when that loan can begin or cannot be expected.
-    func wait(for condition: Condition, within limit: Duration? = nil, loan: LoanRequest? = nil) async throws {
+    /// - Parameter checked: If set, this method also returns as soon as `mustStopWaiting` is true for it.
+    func wait(for condition: Condition, within limit: Duration? = nil, checked: CheckedWait? = nil) async throws {
         if self.isMet(condition) { return }
         self.lastWaiter += 1
         let id = self.lastWaiter
@@ -79,10 +79,10 @@ extension EngineRunner {
                     continuation.resume(throwing: CancellationError())
                 } else {
                     self.waiters[id] = Waiter(condition: condition, continuation: continuation)
-                    self.loanWaits[id] = loan
+                    self.checkedWaits[id] = checked
                     self.beginWait(id, for: condition)
                     // The state may have changed since the caller's check; see `waitUntilFinished`.
-                    if let loan, self.mustStopWaiting(loan) { self.endWait(id) }
+                    if let checked, self.mustStopWaiting(checked) { self.endWait(id) }
                 }
             }
         } onCancel: {
@@ -136,7 +136,7 @@ extension EngineRunner {
         for (id, outcome) in self.readyWaits.update(after: actions, in: self.machine) {
             self.endWait(id, with: outcome)
         }
-        self.wakeLoanWaiters(after: actions)
+        self.wakeCheckedWaiters(after: actions)
         for case .event(let event) in actions where event.kind == .engine {
             for (id, waiter) in self.waiters where self.isTooLate(for: waiter.condition) {
                 self.endWait(id, error: EngineError.ended)
@@ -168,7 +168,7 @@ extension EngineRunner {
     /// Resumes a waiting task. Does nothing if its wait has already ended.
     func endWait(_ id: UInt64, error: (any Error)? = nil) {
         self.readyWaits.remove(id)
-        self.loanWaits[id] = nil
+        self.checkedWaits[id] = nil
         self.waiters.removeValue(forKey: id)?.continuation.resume(with: error.map { .failure($0) } ?? .success(()))
     }
 }

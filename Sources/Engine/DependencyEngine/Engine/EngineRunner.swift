@@ -46,8 +46,8 @@ package actor EngineRunner {
     var readyWaits = ReadyWaits()
     /// The ids of the `waiters` that wait for `Condition.settled`.
     var settleWaits: [UInt64] = []
-    /// The `waiters` that wait for a loan, by their ids.
-    var loanWaits: [UInt64: LoanRequest] = [:]
+    /// The `waiters` that must be checked again after new stops, by their ids.
+    var checkedWaits: [UInt64: CheckedWait] = [:]
     /// In a test, the real time after which a wait fails with an explanation.
     package var testWaitLimit: Duration?
     var lastWaiter: UInt64 = 0

@@ -20,13 +20,14 @@ extension EngineMachine {
             }
     }
 
-    /// Whether a loan can begin now. A stopping worker lends its value only to the callers that its stop waits for.
+    /// Whether a loan can begin now. A stopping worker lends its value only to the callers that a stop waits for, so
+    /// that new requests cannot delay it without end.
     func canLend(_ id: ManifoldID, to borrower: Borrower) -> Bool {
         if self.nodes[id].isReady { return true }
         guard self.nodes[id].isPublished, !self.nodes[id].areLoansCancelled else { return false }
-        // A server can call the engine of another worker, on a thread of its own. The engine cannot recognize the server
-        // then. So all workers get the value while the stop waits for any worker that can borrow.
-        return self.stops(of: [id], waitFor: borrower) { !borrower.workers.isEmpty && self.nodes[$0].canBorrow }
+        // A server can call the engine of another worker, on a thread of its own. The engine cannot recognize the
+        // server then. So all workers get the value while its stop waits for any worker that can borrow.
+        return self.delaysStops(borrower) || !borrower.workers.isEmpty && self.stopGroups.waitsForBorrowers(id)
     }
 
     /// Returns the manifold because of which a caller must not wait for the value of `id`, or nil if it may wait. That
@@ -39,7 +40,7 @@ extension EngineMachine {
                 if missing.insert(input.provider).inserted { work.append(input.provider) }
             }
         }
-        return self.delaysStops(borrower) && self.stops(of: Array(missing), waitFor: borrower) ? id : nil
+        return self.stops(of: Array(missing), waitFor: borrower) ? id : nil
     }
 
     /// Whether any stop can be waiting for the caller.
@@ -48,20 +49,14 @@ extension EngineMachine {
     }
 
     /// Whether one of these manifolds cannot finish its stop, or cannot start again, until the caller has ended.
-    ///
-    /// - Parameter isCaller: Returns true for further stopping workers that count as the caller.
-    func stops(of ids: [ManifoldID], waitFor borrower: Borrower, isCaller: (ManifoldID) -> Bool = { _ in false })
-        -> Bool
-    {
-        guard !borrower.workers.isEmpty || !borrower.lenders.isEmpty else { return false }
-        let roots = Set(ids.filter { !self.nodes[$0].isRunning })
-        var (seen, work) = (roots, Array(roots))
+    func stops(of ids: [ManifoldID], waitFor borrower: Borrower) -> Bool {
+        guard self.delaysStops(borrower) else { return false }
+        var work = ids.filter { !self.nodes[$0].isRunning }
+        var seen = Set(work)
         while let id = work.popLast() {
             if borrower.lenders.contains(id) { return true }
             if borrower.lenders.contains(where: self.stopGroups.awaitedLenders(of: id).contains) { return true }
-            if self.nodes[id].isStopping, borrower.workers.contains(id) || !roots.contains(id) && isCaller(id) {
-                return true
-            }
+            if self.nodes[id].isStopping, borrower.workers.contains(id) { return true }
             let earlier = self.nodes[id].isStopRequested ? [] : self.stopOrders.awaitedUsers(of: id)
             work += (self.receivers(of: id) + earlier).filter { seen.insert($0).inserted }
         }

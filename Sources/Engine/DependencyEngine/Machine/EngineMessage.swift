@@ -165,8 +165,7 @@ package enum MachineAction: Sendable {
     case cancelLoans(ManifoldID)
     /// Stop waiting for those calls.
     case abandonLoans(ManifoldID)
-    /// Some workers have begun to stop. The engine must check whether a waiting call of `Engine.withValue` now delays
-    /// its own value.
+    /// Some workers have begun to stop. The engine must check whether they wait for a task that waits for them.
     case stopsBegan
     /// Remove the references to a worker or start function that has ended, so that its memory is released.
     case ended(ManifoldID)

@@ -78,6 +78,12 @@ struct StopGroups: Sendable {
         node < 0 ? Array(self.gateUsers[node] ?? []) : [self.members[node]?.awaitedGate].compactMap(\.self)
     }
 
+    /// Whether a manifold waits for the end of a worker that can borrow.
+    func waitsForBorrowers(_ node: Int) -> Bool {
+        guard node >= 0 else { return self.gateUsers[node]?.contains { $0 >= 0 || self.waitsForBorrowers($0) } == true }
+        return self.members[node]?.awaitedGate.map(self.waitsForBorrowers) == true
+    }
+
     /// Lets each member pass its gate if that gate waits for it in turn, so that declared inputs take precedence.
     /// Returns whether there was such a member.
     mutating func removeCycles(in order: StopOrder) -> Bool {
