@@ -130,6 +130,20 @@ extension Manifold {
         }
     }
 
+    @Test("what a covered worker installs through the engine of an uncovered helper is covered too")
+    func helper() async throws {
+        let lease = TestLease(Journal())
+        let installer = Manifold.job("installer", needs: .leader, .manager) { (token, engine: Engine) in
+            try await engine.update(prefix: "tenure-\(token)") { Manifold.constant(.a, "") }
+        }
+        try await withEngine([lease.manifold(), .manager, installer]) { engine in
+            try await until(engine) { $0["tenure-1/a"]?.state == .ready }
+            lease.request()
+            try await until(engine) { $0["tenure-2/a"]?.state == .ready }
+            #expect(await engine.report()["tenure-1/a"] == nil)
+        }
+    }
+
     @Test("a prefix keeps its lease when an uncovered caller updates it")
     func keptCover() async throws {
         let lease = TestLease(Journal())

@@ -10,7 +10,7 @@ extension Engine {
     /// - Throws: `InstallError` if the graph is not valid, or if one of its names or prefixes is in use. Nothing is
     ///   added then. The same error if the calling worker's tenure has ended, or if its scope was removed.
     public func install(_ graph: Graph) async throws(InstallError) {
-        try await self.runner.install(graph, owner: .runTime, by: self.caller)
+        try await self.runner.install(graph, owner: .runTime, by: self.installer)
     }
 
     /// Adds a graph that consists of these manifolds.
@@ -40,7 +40,7 @@ extension Engine {
         try await self.runner.update(
             prefix,
             to: Graph(prefix: prefix, fileID: fileID, line: line, graph),
-            by: self.caller
+            by: self.installer
         )
     }
 
@@ -58,7 +58,7 @@ extension Engine {
         try await self.runner.update(
             prefix,
             to: Graph(prefix: prefix, fileID: fileID, line: line) { try manifold() },
-            by: self.caller
+            by: self.installer
         )
     }
 
@@ -72,6 +72,17 @@ extension Engine {
     ///   main graph or of a plugin, and after the calling worker's tenure. `EngineError.failedStops` if a worker does
     ///   not stop cleanly, or if a loan of its value has to be cancelled. That worker is still removed.
     public func uninstall(_ name: String) async throws { try await self.runner.uninstall(name, through: self) }
+
+    /// The caller of a change of the graph. A covered worker can also call the engine of an uncovered helper, so the
+    /// tenures of the worker that runs the current task count too.
+    fileprivate var installer: Caller {
+        guard let context = WorkerContext.current, context.log.engine === self.runner.workerLog else {
+            return self.caller
+        }
+        var caller = self.caller
+        caller.tenures.appendNew(context.stop.state.state.withLock { $0.tenures })
+        return caller
+    }
 }
 
 extension EngineRunner {
@@ -84,7 +95,7 @@ extension EngineRunner {
     }
 
     fileprivate func uninstall(_ name: String, through engine: Engine) async throws {
-        let plan = try self.machine.plan(removing: name, by: engine.caller)
+        let plan = try self.machine.plan(removing: name, by: engine.installer)
         // An earlier update may have removed workers that are still stopping.
         let earlier = plan.previousPrefixes.min().map(self.machine.scopes.manifolds) ?? []
         let ids = plan.previous.union(earlier.filter { self.machine.futureManifold($0, without: []) == nil })

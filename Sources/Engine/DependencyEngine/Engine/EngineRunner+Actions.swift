@@ -75,6 +75,7 @@ extension EngineRunner {
             coverages: self.coverages(of: self.machine.nodes[id].tenures)
         )
         self.slots[id].handle = handle
+        if !handle.coverages.isEmpty { handle.tasks.state.withLock { $0.tenures = self.machine.nodes[id].tenures } }
         handle.setInputs(self.inputValues(for: id))
         self.unlaunched.append(handle)
     }

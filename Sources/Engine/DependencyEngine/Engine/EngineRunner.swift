@@ -26,7 +26,7 @@ package actor EngineRunner {
     private(set) var metrics: EngineMetrics?
     /// The clock of the engine. Its time begins when the engine is created.
     nonisolated let clock: EngineClock
-    let workerLog: EngineLog
+    nonisolated let workerLog: EngineLog
     var machine: EngineMachine
     var slots: [Slot] = []
     /// Workers that have ended, and outputs that are no longer used, until `releaseEnded()` is called.

@@ -85,6 +85,8 @@ struct WorkerTasks: Sendable {
         var followsFailure = false
         /// The permit that this worker holds; see `WorkerContext.run(under:_:)`.
         var ownCoverage: Coverage?
+        /// The tenures that cover this worker.
+        var tenures: [TenureID] = []
         /// Whether `StartedWorker.report` was called and has not returned yet.
         var isReporting = false
         /// Whether the worker has used a thread for some seconds without a pause.
