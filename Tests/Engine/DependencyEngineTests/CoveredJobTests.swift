@@ -81,6 +81,18 @@ import Testing
         #expect(rig.state("migration") == .starting)
     }
 
+    @Test("a manual job that the end of a tenure interrupts does not run in the next one")
+    func interrupted() throws {
+        var rig = try self.chain(isManual: true)
+        rig.send(.request(.resume, rig.id("migration")))
+        #expect(self.finishStops(&rig) == ["web", "migration"])
+        rig.started("migration")
+        rig.send(.requestsBounce("requested"), from: "db")
+        #expect(self.finishStops(&rig) == ["migration", "pool", "db"])
+        self.start(&rig)
+        #expect(rig.state("migration") == .parked)
+    }
+
     @Test("a lease is released after the dependents of a job, which get a new result in each tenure")
     func results() async throws {
         let journal = Journal()

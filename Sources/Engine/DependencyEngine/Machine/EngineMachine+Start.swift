@@ -73,6 +73,7 @@ extension EngineMachine {
         self.nodes[id].canBorrow = self.canBorrow(id)
         self.nodes[id].areLoansCancelled = false
         self.nodes[id].tenures = self.inheritedTenures(of: id)
+        if self.nodes[id].isJob { for tenure in self.nodes[id].tenures { self.tenures[tenure]?.jobs.insert(id) } }
         self.setStateTimer(id, after: self.startDeadline(id))
         self.report(.starting, id)
         self.actions.append(.start(id, generation: self.nodes[id].generation))
@@ -150,10 +151,7 @@ extension EngineMachine {
 
     mutating func becomeReady(_ id: ManifoldID) {
         self.setState(id, .running(.ready(since: self.now)))
-        if self.nodes[id].isJob {
-            _ = self.releaseInputs(id)
-            for tenure in self.nodes[id].tenures { self.tenures[tenure]?.finishedJobs.insert(id) }
-        }
+        if self.nodes[id].isJob { _ = self.releaseInputs(id) }
         self.forgetAwaitedInputs(of: id)
         self.actions.append(.publish(id))
         self.report(.ready, id)

@@ -309,7 +309,7 @@ extension EngineMachine {
         self.setDown(id, self.nodes[id].hold)
         if wasReady { self.stopStandbys(after: id) }
         self.endTenure(of: id)
-        for tenure in self.nodes[id].tenures { self.tenures[tenure]?.finishedJobs.remove(id) }
+        for tenure in self.nodes[id].tenures { self.tenures[tenure]?.jobs.remove(id) }
         self.stopWaitingForEnd(of: id)
         let unusedProviders = self.releaseInputs(id)
         self.removeFormerMembers(id)

@@ -4,8 +4,8 @@ typealias TenureID = Int
 /// The time for which one worker holds a permit, such as a lease. It ends as soon as that worker must stop.
 struct Tenure: Sendable {
     let holder: ManifoldID
-    /// The covered jobs whose work is done. They no longer use their inputs, so they do not stop with them.
-    var finishedJobs: Set<ManifoldID> = []
+    /// The covered jobs. A finished job no longer uses its inputs, so it does not stop with them.
+    var jobs: Set<ManifoldID> = []
     /// The names of the manifolds that covered workers have installed.
     var manifolds: Set<String> = []
     /// The prefixes that covered workers have installed or updated.
@@ -37,7 +37,7 @@ extension EngineMachine {
         guard let tenure = self.nodes[id].ownTenure.take().flatMap({ self.tenures.removeValue(forKey: $0) }) else {
             return
         }
-        for job in tenure.finishedJobs.sorted() {
+        for job in tenure.jobs.sorted() {
             self.requestStop(job, self.state == .running ? .inputStopped(id) : .shutdown)
             if self.nodes[job].isManualJob { self.waitForRequest(job) }
         }
