@@ -68,6 +68,7 @@ extension Manifold {
             for name in ["eu", "south", "b"] {
                 await #expect(throws: InstallError.notInstalled("north/\(name)")) { try await north.uninstall(name) }
             }
+            await #expect(throws: EngineError.self) { try await north.park("south") }
             #expect(await self.names(in: engine).filter { $0.contains("eu") } == ["south/eu/c"])
         }
     }

@@ -54,7 +54,7 @@ extension Engine {
 
 extension EngineRunner {
     fileprivate func fail(_ name: String, _ error: any Error, by caller: Caller) async throws(EngineError) {
-        for worker in try self.workers(called: self.machine.fullName(of: name, for: caller)) {
+        for worker in try self.workers(called: self.machine.fullName(toStop: name, for: caller)) {
             let failure = await Self.classify(error, worker.manifold.classify)
             // Check that the same worker still runs. Compare the handles, because during the `await`, another manifold
             // may have got the same index and generation.
@@ -101,7 +101,7 @@ extension EngineRunner {
     }
 
     fileprivate func request(_ request: OperatorRequest, _ name: String, by caller: Caller) throws(EngineError) {
-        self.process(try self.machine.message(for: request, name: self.machine.fullName(of: name, for: caller)))
+        self.process(try self.machine.message(for: request, name: self.machine.fullName(toStop: name, for: caller)))
     }
 
     private func workers(called name: String) throws(EngineError) -> [WorkerHandle] {

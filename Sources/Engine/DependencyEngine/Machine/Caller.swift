@@ -31,9 +31,9 @@ struct Caller: Sendable {
         return graph
     }
 
-    /// Whether the caller may remove the manifold or prefix with this full name. It must be in the caller's scope, or
-    /// contain the caller. Otherwise, a name that the scope lacks would remove the workers of another tenant.
-    func mayRemove(_ name: String) -> Bool {
+    /// Whether the caller owns the manifold or prefix with this full name: it is in the caller's scope, or contains the
+    /// caller. Without this check, a name that the scope lacks could stop the workers of another tenant.
+    func owns(_ name: String) -> Bool {
         guard let prefix = self.prefixes.last else { return true }
         return name.hasPrefix("\(prefix)/") || name == prefix || self.scopes.contains { $0.block.prefix == name }
     }
@@ -58,6 +58,12 @@ extension EngineMachine {
         // A worker can still be stopping after its scope was removed. Its names then keep their old meaning.
         let scopes = caller.scopes.map { self.scopes[$0.block.prefix]?.declaration ?? $0 }
         return self.nameResolver().fullName(of: name, in: scopes)
+    }
+
+    /// Returns the full name for a call that stops workers. Such a call cannot name the prefix of another tenant.
+    func fullName(toStop name: String, for caller: Caller) -> String {
+        let fullName = self.fullName(of: name, for: caller)
+        return self.isPrefix(fullName) && !caller.owns(fullName) ? caller.ownName(name) : fullName
     }
 
     /// Returns the resolver for the names in calls, which can also name a prefix.

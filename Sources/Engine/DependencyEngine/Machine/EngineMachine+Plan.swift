@@ -36,7 +36,7 @@ extension EngineMachine {
     func plan(removing given: String, by caller: Caller = .program) throws(InstallError) -> GraphPlan {
         try self.checkTenures(of: caller)
         let name = self.fullName(of: given, for: caller)
-        guard caller.mayRemove(name) else { throw .notInstalled(caller.ownName(given)) }
+        guard caller.owns(name) else { throw .notInstalled(caller.ownName(given)) }
         // `name` can be both a manifold and a prefix that was installed at run time, such as a tenant. In that case,
         // remove the prefix and not the manifold.
         let isTenant = self.scopes[name]?.declaration?.owner == .runTime
