@@ -13,8 +13,8 @@ final class Mailbox: Sendable {
 
     private let state = Locked(State())
 
-    /// Adds a message. Returns true if no call of `EngineRunner.processMailbox()` is scheduled or running. The caller must
-    /// then schedule such a call.
+    /// Adds a message. Returns true if no call of `EngineRunner.processMailbox()` is scheduled or running. The caller
+    /// must then schedule such a call.
     func append(_ message: EngineMessage) -> Bool {
         self.state.withLock { state in
             state.messages.append(message)

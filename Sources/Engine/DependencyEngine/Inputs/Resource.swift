@@ -146,8 +146,8 @@ public struct ResourceGroup<Value: Sendable>: Sendable, Hashable {
 ///
 /// The manifold restarts when a member becomes ready, stops or restarts. If further members are starting when one
 /// becomes ready, the manifold keeps running until they are ready too, for up to five seconds. Before its first start,
-/// it waits as long for all members that are starting. Before a later start, it waits only for those that it had before.
-/// It never waits for members that are parked, on standby, in backoff or waiting for an input.
+/// it waits as long for all members that are starting. Before a later start, it waits only for those that it had
+/// before. It never waits for members that are parked, on standby, in backoff or waiting for an input.
 public struct GroupInput<Value: Sendable>: Input, Hashable {
     let group: ResourceGroup<Value>
 

@@ -49,8 +49,8 @@ extension EngineMachine {
         return self.replace(previous, with: manifolds, keepsClosures: false)
     }
 
-    /// - Parameter keepsClosures: Whether a manifold that has not changed keeps its old closures. A reload replaces them,
-    ///   because it warns about each changed setting that no worker needs, and advises a restart of its users.
+    /// - Parameter keepsClosures: Whether a manifold that has not changed keeps its old closures. A reload replaces
+    ///   them, because it warns about each changed setting that no worker needs, and advises a restart of its users.
     private mutating func replace(_ previous: Set<ManifoldID>, with manifolds: [SharedManifold], keepsClosures: Bool)
         -> GraphChanges
     {

@@ -6,8 +6,8 @@ protocol Covered: AnyObject, Sendable {
     func permitWasLost()
 }
 
-/// Tracks the workers, loans and programs that work under one permit, such as a lease, so that the permit is not released
-/// while they still run. Thread-safe.
+/// Tracks the workers, loans and programs that work under one permit, such as a lease, so that the permit is not
+/// released while they still run. Thread-safe.
 ///
 /// A worker is *covered* by the permit if it has received the output of the permit's holder, directly or through other
 /// covered workers. Workers that reach the holder only through a deferred handle are not covered, because they do not
