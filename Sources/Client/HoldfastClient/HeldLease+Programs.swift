@@ -16,15 +16,15 @@ extension HeldLease {
         // Read `Uptime` before `ContinuousClock`. If this process is suspended between the two readings, this order
         // makes the deadlines too early, which is safe. The other order would make them too late.
         let (status, uptime, now) = (self.status, Uptime.sinceBoot(), ContinuousClock.now)
-        let safeUntil = uptime + (status.safeUntil - now)
-        // Kill a little before the lease can expire, because finding and killing the processes takes some time.
-        let kill = safeUntil - .milliseconds(100)
-        guard status.endReason == nil || status.isInGracePeriod else {
-            // Another holder may already have the lease, so stop the program at once, and kill it soon.
-            return ProgramDeadlines(stop: .zero, kill: min(kill, uptime + min(self.grace, .milliseconds(500))))
-        }
-        let mustStop = status.isInGracePeriod || status.isRevoked && stopsOnRequest
-        return ProgramDeadlines(stop: mustStop ? .zero : min(kill, safeUntil - self.grace), kill: kill)
+        let state: ProgramDeadlines.LeaseState =
+            if status.isInGracePeriod {
+                .ending
+            } else if status.endReason != nil {
+                .lost
+            } else {
+                status.isRevoked && stopsOnRequest ? .ending : .held
+            }
+        return ProgramDeadlines(safeUntil: uptime + (status.safeUntil - now), grace: self.grace, state, now: uptime)
     }
 
     /// Explains why one of the `programDeadlines` has passed.

@@ -1,12 +1,36 @@
 /// The times at which an external program that runs under a lease is sent its stop signal, and then SIGKILL. Each
 /// extension of the lease replaces them with later times.
 package struct ProgramDeadlines: Codable, Hashable, Sendable {
+    /// What has happened to the lease of a program.
+    package enum LeaseState: Sendable {
+        case held
+        /// The program must stop now, but no other holder can get the lease before its safe time.
+        case ending
+        /// Another holder may already have the lease.
+        case lost
+    }
+
+    /// The time that finding and killing the processes may take.
+    private static let killMargin = Duration.milliseconds(100)
+    /// The longest time that a program gets to stop after its lease is lost.
+    private static let longestStopAfterLoss = Duration.milliseconds(500)
+
     package var stop: Uptime
     package var kill: Uptime
 
     package init(stop: Uptime, kill: Uptime) {
         self.stop = stop
         self.kill = kill
+    }
+
+    /// Computes the deadlines for a lease on which its holder can rely until `safeUntil`.
+    package init(safeUntil: Uptime, grace: Duration, _ state: LeaseState, now: Uptime) {
+        let kill = safeUntil - Self.killMargin
+        switch state {
+        case .held: self.init(stop: min(kill, safeUntil - grace), kill: kill)
+        case .ending: self.init(stop: .zero, kill: kill)
+        case .lost: self.init(stop: .zero, kill: min(kill, now + min(grace, Self.longestStopAfterLoss)))
+        }
     }
 
     /// Combines the deadlines of several leases by taking the earliest of each kind. Returns nil if `all` is empty.
