@@ -1,10 +1,9 @@
-import FoundationEssentials
 package import HoldfastUtilities
 
 // Support for running an external program under a lease. `lease run` and process workers use it.
 extension HeldLease {
-    package var programEnvironment: [String: String] {
-        ["HOLDFAST_LEASE": self.lease.name, "HOLDFAST_HOLDER": self.holder, "HOLDFAST_TOKEN": "\(self.token)"]
+    package func asSeenByProgram(slot: Int) -> LeaseEnvironment.Lease {
+        .init(name: self.lease.name, holder: self.holder, token: self.token, slot: slot)
     }
 
     /// Returns the times at which an external program that runs under this lease must be asked to stop, and must be
@@ -58,7 +57,7 @@ extension LeaseClient {
     /// Throws an error if this process was started by a `lease run` command or an agent that already holds one of the
     /// leases for it. Without this check, the process would wait for that lease forever.
     package func rejectNesting(_ leases: [Lease]) async throws {
-        guard let tokens = ProcessInfo.processInfo.environment[outerTokensVariable],
+        guard let tokens = LeaseEnvironment.outerTokens,
             let statuses = try? await self.check(leases.map { CheckRequest($0) }),
             let own = statuses.first(where: { tokens.split(separator: " ").contains("\($0.token ?? 0)") })
         else { return }

@@ -10,8 +10,7 @@ struct LeasePermit: Permit {
     let record: FailureRecord?
     var slot = 1
 
-    var token: UInt64 { self.held.token }
-    var environment: [String: String] { self.held.programEnvironment.merging(["HOLDFAST_SLOT": "\(self.slot)"]) { $1 } }
+    var lease: LeaseEnvironment.Lease { self.held.asSeenByProgram(slot: self.slot) }
     var deadlines: ProgramDeadlines { self.held.programDeadlines(stopsOnRequest: false) }
     var endReason: String { self.held.lossDescription }
     var isEnding: Bool { self.held.reasonToHandOver != nil }

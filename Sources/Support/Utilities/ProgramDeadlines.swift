@@ -50,8 +50,3 @@ package struct ProgramDeadlines: Codable, Hashable, Sendable {
         }
     }
 }
-
-/// The name of the environment variable that lists the fencing tokens of all leases under which a program runs. It is
-/// used to reject the call if the program itself calls `holdfast lease run` for one of these leases. Such a call would
-/// wait forever, because the lease is already held for the program.
-package let outerTokensVariable = "HOLDFAST_OUTER_TOKENS"

@@ -27,7 +27,7 @@ private final class FakePermit: Permit {
 
     init(token: UInt64 = 7) { self.token = token }
 
-    var environment: [String: String] { ["TOKEN": "\(self.token)"] }
+    var lease: LeaseEnvironment.Lease { .init(name: "fake", holder: "test", token: self.token, slot: 1) }
     var deadlines: ProgramDeadlines { self.state.watched.current.deadlines }
     var endReason: String { "the test has ended the permit" }
     var isEnding: Bool { self.state.watched.current.isRequested }
@@ -81,7 +81,7 @@ private final class FakePermit: Permit {
     private var holding: Manifold { .process(self.holder) { self.permit.held() } }
 
     private static func token() async throws -> String {
-        try await Program("sh", ["-c", "printf ${TOKEN:-none}"]).run(outputLimit: 16)
+        try await Program("sh", ["-c", "printf ${HOLDFAST_TOKEN:-none}"]).run(outputLimit: 16)
     }
 
     /// Returns a worker that ignores its stop request and its cancellation until the test completes `end`.

@@ -2,10 +2,8 @@ package import HoldfastUtilities
 
 /// The right to work until a deadline that can move. A held lease is such a right. Thread-safe.
 package protocol Permit: Sendable {
-    /// The fencing token.
-    var token: UInt64 { get }
-    /// The environment variables that describe the permit to a program that runs under it.
-    var environment: [String: String] { get }
+    /// What a program that runs under this permit learns about it.
+    var lease: LeaseEnvironment.Lease { get }
     /// The times by which programs that run under this permit must end. These times do not change when another holder
     /// requests the permit, so that the workers have time to stop in dependency order.
     var deadlines: ProgramDeadlines { get }
@@ -56,10 +54,8 @@ package struct Permits: Sendable {
     /// The environment variables of the permit that this worker holds. If the worker holds no permit itself but works
     /// under exactly one permit of another worker, these are the variables of that permit.
     package var environment: [String: String] {
-        guard let first = self.all.first else { return [:] }
-        var environment = (self.own ?? (self.all.count == 1 ? first : nil))?.environment ?? [:]
-        environment[outerTokensVariable] = self.all.map { "\($0.token)" }.joined(separator: " ")
-        return environment
+        let all = self.all.map(\.lease)
+        return LeaseEnvironment(own: self.own.map { [$0.lease] } ?? (all.count == 1 ? all : []), all: all).variables
     }
 
     /// Records that a program is starting under these permits, so that none of them is given up while the program runs.

@@ -165,13 +165,8 @@ extension LeaseRun {
     }
 
     private static func environment(_ held: [HeldLease], slot: Int) -> [String: String] {
-        let tokens = held.map { "\($0.token)" }.joined(separator: " ")
-        var environment = held[0].programEnvironment
-        environment["HOLDFAST_TOKENS"] = tokens
-        environment["HOLDFAST_SLOT"] = "\(slot)"
-        environment[outerTokensVariable] =
-            getenv(outerTokensVariable).map { "\(String(cString: $0)) \(tokens)" } ?? tokens
-        return environment
+        let leases = held.map { $0.asSeenByProgram(slot: slot) }
+        return LeaseEnvironment(own: leases, all: leases).variables
     }
 }
 

@@ -16,7 +16,7 @@ final class TestLease: Sendable {
             (self.token, self.onEnd) = (token, onEnd)
         }
 
-        var environment: [String: String] { [:] }
+        var lease: LeaseEnvironment.Lease { .init(name: "fake", holder: "test", token: self.token, slot: 1) }
         var deadlines: ProgramDeadlines { ProgramDeadlines(stop: .zero, kill: .zero) }
         var endReason: String { "the test has ended the tenure" }
         var isEnding: Bool { self.state.watched.current >= .requested }
