@@ -154,6 +154,8 @@ faults: build
 	Tests/Faults/cut-off-after-claim
 	Tests/Faults/standbys
 	Tests/Faults/stack
+	@Tests/Programs/Stacks/install-launchers
+	/usr/bin/python3 -B Tests/Programs/Stacks/spellings.py .build/release --busy
 	Tests/Faults/disk-faults
 	Tests/Faults/history-faults
 	seq 0 25 75 | xargs -n 1 -P 4 Tests/Faults/pods --rounds 25 --seed
@@ -199,7 +201,7 @@ test-processes: build-tests
 	@# The scripts stop at each error, and their names contain no spaces.
 	shellcheck --shell bash --severity warning --exclude SC2046,SC2164 Tests/Programs/*/*.sh
 	/usr/bin/python3 Tests/Programs/Stacks/schema.py .build/debug/holdfast-agent
-	@Tests/Programs/Stacks/install-uv
+	@Tests/Programs/Stacks/install-launchers
 	/usr/bin/python3 -B Tests/Programs/Stacks/spellings.py .build/debug
 	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --procedures
 	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --ipv6 --rounds 5

@@ -49,7 +49,7 @@ struct GuardStarter {
         let launch = Launch(
             arguments: [[]],
             environment: [:],
-            service: ServiceOptions(stopSignal: nil, signalsAll: false, stopTimeout: nil),
+            service: ServiceOptions(stopSignal: nil, signalTo: nil, stopTimeout: nil),
             deadlines: nil,
             usesNotifications: false,
             isolation: .init()

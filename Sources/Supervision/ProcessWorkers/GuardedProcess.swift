@@ -150,7 +150,7 @@ final class GuardedProcess: Sendable {
     var lateReason: String? { self.state.current.isLate ? self.permits.endReason : nil }
 
     /// Why the guard has killed processes of the program, if it has.
-    var killCause: StopRules.KillCause? { self.state.current.outcome?.killCause }
+    var killCause: StopRules.Kill? { self.state.current.outcome?.kill }
 
     /// Advice for a program that has exited with 0, but has left a process in the background. The text begins with the
     /// word "left", so the caller must put a subject before it.

@@ -109,7 +109,7 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
                 process.kill()
             }
         } catch is CancellationError where process.killCause != nil {
-            throw ProgramError(description: self.program.explain(.request))
+            throw ProgramError(description: self.program.explain(.onRequest))
         }
         // If the program was stopped because its lease is ending, `forwardReports` has requested a restart. Wait for
         // the engine's stop request, which comes after the dependents have stopped.

@@ -1,6 +1,6 @@
 package import DependencyEngine
 import Glibc
-import HoldfastProcesses
+package import HoldfastProcesses
 public import Logging
 
 /// An external program with its arguments and environment. The total size of the arguments and the environment is
@@ -25,6 +25,20 @@ public struct Program: Sendable {
         public init(number: Int32) { self.number = number }
     }
 
+    /// Which processes of a program get its stop signal.
+    public struct SignalTarget: Hashable, Sendable {
+        /// The first process, the commands of a shell without a trap, and each process whose parent has ended.
+        public static let server = SignalTarget(scope: .server)
+        /// Only the first process, as with systemd's `KillMode=mixed`.
+        public static let first = SignalTarget(scope: .first)
+        /// All processes at once, as with systemd's `KillMode=control-group`.
+        public static let all = SignalTarget(scope: .all)
+
+        let scope: SignalScope
+
+        package init(scope: SignalScope) { self.scope = scope }
+    }
+
     package static let logRates = 1...10_000
 
     /// A path, or a name that is looked up in `PATH`.
@@ -37,9 +51,8 @@ public struct Program: Sendable {
     public var directory: String?
     /// The signal that asks the program to stop.
     public var stopSignal: Signal
-    /// Whether all processes of the program get the stop signal at once, as with systemd's `KillMode=control-group`.
-    /// Otherwise, only the program's main process gets it.
-    public var signalsAll: Bool
+    /// Which processes of the program get the stop signal.
+    public var signalTo: SignalTarget
     /// The name or number of the user as which the program runs, with all groups of this user. The agent must run as
     /// root for this.
     public var user: String?
@@ -71,7 +84,7 @@ public struct Program: Sendable {
         environment: [String: String] = [:],
         directory: String? = nil,
         stopSignal: Signal = .terminate,
-        signalsAll: Bool = false,
+        signalTo: SignalTarget = .server,
         user: String? = nil,
         logLinesPerSecond: Int? = nil,
         hasRawOutput: Bool = false
@@ -81,7 +94,7 @@ public struct Program: Sendable {
         self.environment = environment
         self.directory = directory
         self.stopSignal = stopSignal
-        self.signalsAll = signalsAll
+        self.signalTo = signalTo
         self.user = user
         self.hasRawOutput = hasRawOutput
         self.logLinesPerSecond = logLinesPerSecond
@@ -97,7 +110,7 @@ public struct Program: Sendable {
     func service(stopTime: Duration? = nil) -> ServiceOptions {
         ServiceOptions(
             stopSignal: self.stopSignal.number,
-            signalsAll: self.signalsAll,
+            signalTo: self.signalTo.scope,
             stopTimeout: stopTime,
             address: self.floatingAddress?.address,
             device: self.floatingAddress?.device
@@ -108,11 +121,11 @@ public struct Program: Sendable {
     var name: String { self.shellLine == nil ? self.executable : self.executableInLine ?? "the command" }
 
     /// Says why the program was killed, and how to avoid that.
-    func explain(_ cause: StopRules.KillCause) -> String {
+    func explain(_ kill: StopRules.Kill) -> String {
         let properties = [
-            "stop-timeout": "the time in stopping(graceful:)", "stop-signal": "stopSignal", "signal-all": "signalsAll",
+            "stop-timeout": "the time in stopping(graceful:)", "stop-signal": "stopSignal", "signal-to": "signalTo",
         ]
-        return "it " + self.service().explain(cause) { self.isFromFile ? $0 : properties[$0] ?? $0 }
+        return "it " + self.service().explain(kill) { self.isFromFile ? $0 : properties[$0] ?? $0 }
     }
 
     /// Throws if the program could not run on this host. This is checked before the program claims its lease, because a

@@ -37,7 +37,7 @@ package struct ProgramOutcome: Codable, Sendable {
     /// ran.
     package var isLate = false
     /// Set if the guard had to kill processes.
-    package var killCause: StopRules.KillCause?
+    package var kill: StopRules.Kill?
     /// The name of a process that was still running when the first one had ended by itself.
     package var leftBehind: String?
     /// Why the program could not be started, or why its guard had to stop it.

@@ -103,7 +103,7 @@ package struct GuardedProgram {
     /// received it if the user had started the program directly.
     private mutating func pass(_ number: Int32, isForGroup: Bool) {
         let isInterrupt = [SIGINT, SIGQUIT, SIGABRT].contains(number)
-        let isForAll = isInterrupt && (isForGroup || self.rules.options.signalsAll)
+        let isForAll = isInterrupt && (isForGroup || self.rules.options.signalTo == .all)
         let hasFirstEnded = self.outcome.termination != nil
         let processes = Array(self.processes.prefix { isForAll || $0.isChild })
         for process in processes where !(isForGroup && process.group == self.supervisorGroup) {
@@ -140,7 +140,7 @@ package struct GuardedProgram {
             // Forward the program's last sd_notify(3) messages, because they can explain a failure.
             for _ in 0..<16 where self.canReport { self.forwardNotification() }
             NotifySocket.remove(self.notifications?.path)
-            (self.outcome.killCause, self.outcome.leftBehind) = (self.rules.killCause, self.rules.leftBehind)
+            (self.outcome.kill, self.outcome.leftBehind) = (self.rules.kill, self.rules.leftBehind)
             self.supervisor.send(GuardReport.ended(self.outcome))
             return nil
         }

@@ -63,7 +63,7 @@ package struct Launch: Codable, Sendable {
         self.environment = environment
         self.stopping = .init(
             signal: service.stopSignal ?? SIGTERM,
-            signalsAll: service.signalsAll,
+            signalTo: service.signalTo ?? .server,
             timeLimit: service.stopTimeout,
             waitsForJobs: isolation == nil
         )

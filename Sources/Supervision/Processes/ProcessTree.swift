@@ -22,6 +22,9 @@ package struct Descendant: CustomStringConvertible {
     var readsPipe = false
     /// Whether a script is known to have started the process with `&`.
     var isBackgroundJob = false
+    /// Whether the program itself has opened /dev/null as standard input, as a shell does for a background job. This
+    /// also reveals jobs that reset their signals, as Node.js does.
+    var hasOwnNullInput = false
 
     /// Whether the descendant runs as another user, so that this process may not send signals to it.
     package var isProtected: Bool { !self.isZombie && kill(self.id, 0) < 0 && errno == EPERM }
@@ -56,6 +59,8 @@ package struct ProcessTree: Sequence, IteratorProtocol {
     /// Whether the current process itself looks like a shell's background job. If so, all its descendants look like
     /// background jobs too, so the search cannot tell which of them really are.
     private var isInBackground = false
+    /// Whether the standard input of the current process is /dev/null, opened only for reading.
+    private var readsNull = false
     /// The folders in `/proc` of the processes that the search has found, beginning with that of this process.
     private var folders: [String] = []
     private var foundFolders: Set<String> = []
@@ -147,24 +152,17 @@ package struct ProcessTree: Sequence, IteratorProtocol {
         if self.inspectsShells {
             let input = try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(folder)/fd/0")
             let ignored = status.signals("SigIgn")
-            // Find out whether the process is sleeping. If a sleeping shell wakes up later, it has probably received a
-            // signal. That is not true for a shell that waits on a pipe, because the output of its command wakes it
-            // too. So do not count a wait on a pipe.
-            let isWaiting =
-                status["State"].first?.first == "S"
-                && !String(decoding: contents(ofProcFile: "\(folder)/wchan"), as: UTF8.self).contains("pipe")
-            let shell = Shell(
-                name: Self.programName(of: folder),
-                caught: status.signals("SigCgt"),
-                ignored: ignored,
-                pending: status.signals("ShdPnd"),
-                waitCount: isWaiting ? status["voluntary_ctxt_switches"].first.flatMap { Int($0) } : nil
-            )
+            let shell = Shell(name: Self.programName(of: folder), caught: status.signals("SigCgt"))
             // Detect a script's background job (`command &`). Such a job reads from /dev/null, and ignores SIGINT and
             // SIGQUIT. Usually it is enough to check SIGQUIT. For a shell, check SIGINT instead, because many shells
             // always ignore SIGQUIT.
             let isInBackground = input == "/dev/null" && ignored.contains(shell == nil ? SIGQUIT : SIGINT)
-            if isOwn { (self.ownInput, self.isInBackground) = (input, isInBackground) }
+            // The permissions of the link show how the file was opened. A shell opens it only for reading.
+            var link = stat()
+            let readsNull =
+                input == "/dev/null" && lstat("/proc/\(folder)/fd/0", &link) == 0 && link.st_mode & S_IWUSR == 0
+            if isOwn { (self.ownInput, self.isInBackground, self.readsNull) = (input, isInBackground, readsNull) }
+            process?.hasOwnNullInput = readsNull && !self.readsNull
             process?.shell = shell
             process?.readsPipe = input?.hasPrefix("pipe:") == true && input != self.ownInput
             process?.isBackgroundJob = isInBackground && !self.isInBackground

@@ -9,7 +9,8 @@ package import HoldfastUtilities
 package struct ServiceOptions: Sendable {
     /// The number of the stop signal. Nil if the user has named an unknown one.
     package var stopSignal: Int32?
-    package var signalsAll: Bool
+    /// Which processes get the stop signal. Nil if the user has given an unknown value.
+    package var signalTo: SignalScope?
     /// The time from the stop signal until SIGKILL. Nil means no limit.
     package var stopTimeout: Duration?
     /// The time in which the service must become ready. Nil means no limit.
@@ -26,13 +27,13 @@ package struct ServiceOptions: Sendable {
 
     package init(
         stopSignal: Int32?,
-        signalsAll: Bool,
+        signalTo: SignalScope?,
         stopTimeout: Duration?,
         address: String? = nil,
         device: String? = nil,
         lease: ServiceLease? = nil
     ) {
-        (self.stopSignal, self.signalsAll, self.stopTimeout) = (stopSignal, signalsAll, stopTimeout)
+        (self.stopSignal, self.signalTo, self.stopTimeout) = (stopSignal, signalTo, stopTimeout)
         (self.address, self.device, self.lease) = (address, device, lease)
     }
 
@@ -45,6 +46,7 @@ package struct ServiceOptions: Sendable {
     package func problem(spell: (String) -> String = { $0 }) -> (option: String, text: String)? {
         var rules = [
             (self.stopSignal != nil, "stop-signal", "must be the name of a signal, such as SIGINT or SIGRTMIN+3"),
+            (self.signalTo != nil, "signal-to", "must be server, first or all"),
             (self.startTimeout != .zero, "start-timeout", "must be longer than 0s"),
             (self.stopTimeout != .zero, "stop-timeout", "must be longer than 0s"),
             (self.probeInterval >= .milliseconds(500), "probe-interval", "must be at least 500ms"),
@@ -80,18 +82,22 @@ package struct ServiceOptions: Sendable {
 
     /// Explains why the service was killed and how to avoid that. The text continues a sentence that begins with the
     /// name of the service.
-    package func explain(_ cause: StopRules.KillCause, spell: (String) -> String) -> String {
+    package func explain(_ kill: StopRules.Kill, spell: (String) -> String) -> String {
         let signal = signalName(of: self.stopSignal ?? SIGTERM)
         func remedy(raising option: String) -> String {
-            guard !self.signalsAll else { return "raise \(spell(option)), or change \(spell("stop-signal"))" }
+            let moreTime = "raise \(spell(option)), or change \(spell("stop-signal"))"
+            guard let process = kill.process else { return ": \(moreTime)" }
+            if kill.hadSignal { return "; \(process) had got the signal: \(moreTime)" }
+            if self.signalTo == .all { return "; \(process) had started after the signal: \(moreTime)" }
+            let scopes = self.signalTo == .first ? "server or all" : "all"
             return
-                "raise \(spell(option)), change \(spell("stop-signal")), or set \(spell("signal-all")) if a script does not pass the signal on"
+                "; Holdfast had not sent the signal to \(process): set \(spell("signal-to")) to \(scopes) if its parent does not pass the signal on, or else raise \(spell(option))"
         }
-        return switch cause {
+        return switch kill.cause {
         case .stopTime:
-            "was killed, because it had not stopped in time after \(signal): \(remedy(raising: "stop-timeout"))"
+            "was killed, because it had not stopped in time after \(signal)\(remedy(raising: "stop-timeout"))"
         case .deadline:
-            "was killed, because it had not stopped before the end of its lease: \(remedy(raising: "grace"))"
+            "was killed, because it had not stopped before the end of its lease\(remedy(raising: "grace"))"
         case .request: "was killed without waiting for its stop"
         }
     }

@@ -9,16 +9,15 @@ package import HoldfastUtilities
 package struct StopRules {
     package struct Options: Codable, Sendable {
         package let signal: Int32
-        /// Whether all processes get the stop signal at once, and not only the first one.
-        package let signalsAll: Bool
+        let signalTo: SignalScope
         /// The time from the stop signal until SIGKILL. Nil means no limit.
         let timeLimit: Duration?
         /// Whether background jobs may continue after the program's first process has exited by itself.
         let waitsForJobs: Bool
 
-        package init(signal: Int32, signalsAll: Bool, timeLimit: Duration?, waitsForJobs: Bool) {
+        package init(signal: Int32, signalTo: SignalScope, timeLimit: Duration?, waitsForJobs: Bool) {
             self.signal = signal
-            self.signalsAll = signalsAll
+            self.signalTo = signalTo
             self.timeLimit = timeLimit
             self.waitsForJobs = waitsForJobs
         }
@@ -40,6 +39,17 @@ package struct StopRules {
     /// Why the processes of a program are killed.
     package enum KillCause: Codable, Sendable {
         case stopTime, deadline, request
+    }
+
+    /// Why the processes of a program were killed, and whether the stop signal had reached them.
+    package struct Kill: Codable, Equatable, Sendable {
+        let cause: KillCause
+        /// The name of a process that still ran, preferably of one that had not got the stop signal.
+        var process: String?
+        /// Whether the guard had sent the stop signal to `process`.
+        var hadSignal = false
+
+        package static let onRequest = Kill(cause: .request)
     }
 
     /// A search for shells ends after this many processes, so that it does not delay the stop of a large program.
@@ -64,7 +74,11 @@ package struct StopRules {
     private var extendedUntil = Uptime.zero
     private var killingSince: Uptime?
     private var targets: SignalTargets
-    private(set) var killCause: KillCause?
+    /// The processes that were already orphans when the stop began.
+    private var earlierOrphans: Set<pid_t> = []
+    /// The processes that the latest search for targets has found.
+    private var found: [Descendant] = []
+    private(set) var kill: Kill?
     /// The name of a process that was still running shortly after the first one had ended without a stop request.
     private(set) var leftBehind: String?
     private var hasEndedByItself = false
@@ -127,26 +141,40 @@ package struct StopRules {
         process: pid_t, signal: Int32
     )] {
         guard self.isStopping else { return [] }
+        let isForAll = self.signalledAt == nil && self.options.signalTo == .all
+        if let end = self.firstEndedAt, now < end + Self.signalDelay, !isForAll { return [] }
+        let found = isForAll ? Array(processes) : Self.nearest(processes)
+        // This process has adopted the orphans as direct children. Processes whose parent still runs get no signal,
+        // because a server usually stops its own child processes in a certain order.
+        let children = found.filter(\.isChild).map(\.id)
+        self.found = found
+        self.noteLeftovers(in: found)
         let due: [pid_t]
-        if self.signalledAt == nil, self.options.signalsAll {
-            let all = Array(processes)
-            self.noteLeftovers(in: self.firstEndedAt == nil ? [] : all)
-            due = self.targets.begin(with: all.map(\.id), in: [], now: now)
-        } else if let end = self.firstEndedAt {
-            guard now >= end + Self.signalDelay else { return [] }
-            // Signal only the orphans, which this process has adopted as direct children. Leave out processes whose
-            // parent still runs, because a server usually stops its own child processes in a certain order.
-            let found = Self.nearest(processes)
-            self.noteLeftovers(in: found)
-            due = self.targets.next(adding: found.filter(\.isChild).map(\.id), in: found, now: now)
-        } else if self.signalledAt == nil {
-            due = self.targets.begin(with: [self.firstProcess], in: Self.nearest(processes), now: now)
+        if isForAll {
+            due = self.targets.begin(with: found.map(\.id), in: Self.nearest(found), now: now)
+        } else if self.signalledAt == nil, self.firstEndedAt == nil {
+            self.earlierOrphans = Set(children)
+            due = self.targets.begin(
+                with: [self.firstProcess],
+                in: self.options.signalTo == .first ? [] : found,
+                now: now
+            )
+        } else if self.options.signalTo == .first {
+            due = []
         } else {
-            due = self.targets.needsSearches ? self.targets.next(adding: [], in: Self.nearest(processes), now: now) : []
+            let orphans = children.filter { self.firstEndedAt != nil || !self.earlierOrphans.contains($0) }
+            due = self.targets.next(adding: orphans, jobsFrom: self.endOfWaitForJobs, in: found, now: now)
         }
         self.signalledAt = self.signalledAt ?? now
         // Also send SIGCONT, because a suspended process would not handle the stop signal.
         return due.flatMap { [($0, self.options.signal), ($0, SIGCONT)] }
+    }
+
+    /// When the background jobs of a shell with a trap get the signal: after half of the time that the stop may take.
+    private var endOfWaitForJobs: Uptime {
+        guard let start = self.signalledAt else { return .zero }
+        let end = self.stopTimeEnd ?? start + ServiceOptions.defaultStopTimeout
+        return start + (min(end, self.deadlines?.kill ?? end) - start) / 2
     }
 
     /// Returns all direct children, followed by further descendants until the list has `longestSearch` processes.
@@ -166,7 +194,7 @@ package struct StopRules {
         var nextSearch: Uptime?
         if self.isStopping, self.firstEndedAt != nil {
             nextSearch = now + .milliseconds(50)
-        } else if let start = self.signalledAt, self.targets.needsSearches {
+        } else if let start = self.signalledAt {
             nextSearch = now + min(max((now - start) / 4, .milliseconds(10)), .milliseconds(500))
         }
         let times: [Uptime?] = [nextSearch, self.killTime, self.isLate ? nil : self.deadlines?.stop]
@@ -180,12 +208,31 @@ package struct StopRules {
     }
 
     private mutating func beginKill(_ cause: KillCause, now: Uptime) {
-        if !self.isKilling { (self.killingSince, self.killCause) = (now, cause) }
+        guard !self.isKilling else { return }
+        // Shells and readers of pipes only wait for other processes, so name them only if no other process runs.
+        let running = self.found.filter { !$0.isZombie }
+        let servers = running.filter { $0.shell == nil && !$0.readsPipe }
+        let signalled = self.targets.signalled
+        let process = servers.first { !signalled.contains($0.id) } ?? servers.first ?? running.first
+        self.killingSince = now
+        self.kill = Kill(
+            cause: cause,
+            process: process?.name,
+            hadSignal: process.map { signalled.contains($0.id) } ?? false
+        )
     }
 
     private mutating func beginStop(within limit: Duration?, now: Uptime) {
         if !exchange(&self.isStopping, with: true) { self.stopTimeEnd = limit.map { now + $0 } }
     }
+}
+
+/// Which processes of a program get its stop signal. These are the values of the key `signal-to`.
+package enum SignalScope: String, Codable, CaseIterable, Sendable {
+    /// The first process, the commands of shells without a trap, and orphans.
+    case server
+    case first
+    case all
 }
 
 /// Returns the name of a signal, such as `SIGTERM`.

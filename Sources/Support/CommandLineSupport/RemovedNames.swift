@@ -3,6 +3,8 @@
 package enum RemovedNames {
     private static let successors = [
         "--deadline-file": "use --address and --device for a floating address",
+        "--signal-all": "use --signal-to all",
+        "signal-all": "use 'signal-to: all'",
         "holdfast-address": "use the options --address and --device of 'lease run'",
         "cluster add":
             "start the new controller with the secret (see 'Add a controller' in maintenance.md), and use 'cluster allow' for a removed address",

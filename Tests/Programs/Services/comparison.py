@@ -24,7 +24,7 @@ STOPPED_BY_WATCHDOG = dict.fromkeys([Worker, LeasedPlugin], "child USR1, first T
 TABLE = [
     Row("only the first process gets the signal", {}, ORDERLY),
     Row("SIGWINCH", {"stop-signal": "SIGWINCH"}, "child USR1, first WINCH, clean"),
-    Row("a real-time signal for all", {"stop-signal": "SIGRTMIN+3", "signal-all": True}, "child RT, first RT, clean", at_signal="os.wait()"),
+    Row("a real-time signal for all", {"stop-signal": "SIGRTMIN+3", "signal-to": "all"}, "child RT, first RT, clean", at_signal="os.wait()"),
     Row("the program leads its group", {}, "child USR1, first TERM, first again USR1, clean",
         at_signal="os.killpg(os.getpid(), signal.SIGUSR1); os.wait()"),
     # systemd kills the remaining processes. Holdfast lets a server behind a wrapper script stop cleanly.

@@ -25,7 +25,7 @@ class Unit:
     def settings(self, command, options):
         return {"ExecStart": shlex.join(command), "NotifyAccess": "all" if options.get("notify") else "none",
                 "KillSignal": options.get("stop-signal", "SIGTERM"), "TimeoutStopSec": options.get("stop-timeout", "60s"),
-                "KillMode": "control-group" if options.get("signal-all") else "mixed"}
+                "KillMode": "control-group" if options.get("signal-to") == "all" else "mixed"}
 
     def show(self, key): return run("systemctl", "show", "--value", "--property", key, self.name)
     def status(self): return self.show("StatusText")
@@ -40,7 +40,7 @@ class Unit:
 class LeaseRun(Unit):
     def settings(self, command, options):
         prefix = ["holdfast", "lease", "run", self.name, "--stop-signal", options.get("stop-signal", "SIGTERM"),
-                  "--stop-timeout", options.get("stop-timeout", "60s"), *["--signal-all"] * options.get("signal-all", 0)]
+                  "--stop-timeout", options.get("stop-timeout", "60s"), "--signal-to", options.get("signal-to", "server")]
         return {"ExecStart": shlex.join([*prefix, "--", *command]), "LoadCredential": "client:/var/lib/holdfast/client.json",
                 "Environment": "HOLDFAST_CONFIG=%d/client"}
 

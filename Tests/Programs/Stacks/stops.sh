@@ -7,7 +7,7 @@ END
 holdfast-agent 2>log &
 await 'rm stubborn'; await 'rm broken'
 fails 1 holdfast-agent stop stubborn 2>error
-grep 'stubborn did not stop cleanly: it was killed.*stop-timeout.*signal-all' error
+grep 'stubborn did not stop cleanly: it was killed.*sleep had got the signal: raise stop-timeout' error
 grep 'broken did not stop cleanly: .*status 3' error
 fails 1 holdfast-agent start daemon 2>error
 grep 'left sleep in the background.*foreground' error

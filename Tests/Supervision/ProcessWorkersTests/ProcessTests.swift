@@ -107,7 +107,10 @@ import Testing
             try await until(engine) { $0["shell"]?.state == .parked }
             #expect(kill(daemon, 0) != 0)
             let error = await engine.detailedReport(within: .zero)["shell"]?.stopError ?? ""
-            #expect(error.hasPrefix("it was killed") && error.contains("signalsAll"))
+            #expect(
+                error.hasPrefix("it was killed")
+                    && error.contains("had got the signal: raise the time in stopping(graceful:)")
+            )
         }
     }
 

@@ -11,7 +11,7 @@ import Testing
     {
         var process = Descendant(
             id: id,
-            name: "",
+            name: "p\(id)",
             group: nil,
             user: nil,
             isChild: parent == nil,
@@ -22,8 +22,34 @@ import Testing
         return process
     }
 
-    private func bash(traps: SignalSet = [SIGINT], waitCount: Int = 1) -> Shell? {
-        Shell(name: "bash", caught: traps, waitCount: waitCount)
+    private func bash(traps: SignalSet = [SIGINT]) -> Shell? { Shell(name: "bash", caught: traps) }
+
+    /// Stops a program whose processes are `before` at first, and `after` from the first second on. Returns the signals
+    /// by second, and the rules after the kill.
+    private func stop(
+        _ before: [Descendant],
+        then after: [Descendant],
+        to scope: SignalScope = .server,
+        within limit: Duration? = .seconds(20),
+        deadline: Duration = .seconds(60)
+    ) -> (signals: [Int: [pid_t]], rules: StopRules) {
+        var rules = StopRules(
+            .init(signal: SIGTERM, signalTo: scope, timeLimit: limit, waitsForJobs: true),
+            firstProcess: 1,
+            deadlines: ProgramDeadlines(stop: deadline, kill: deadline)
+        )
+        var signals: [Int: [pid_t]] = [:]
+        rules.handle(.stop, now: .zero)
+        for second in 0...60 {
+            if second == 1, !after.contains(where: { $0.id == 1 }) {
+                rules.handle(.firstEnded(.exited(0)), now: .milliseconds(500))
+            }
+            rules.advance(to: .seconds(second))
+            if rules.isKilling { break }
+            let due = rules.stopSignals(for: second == 0 ? before : after, now: .seconds(second))
+            for (process, signal) in due where signal == SIGTERM { signals[second, default: []].append(process) }
+        }
+        return (signals, rules)
     }
 
     @Test("a signal passes over shells, but not over a script with a trap or another program")
@@ -38,20 +64,54 @@ import Testing
         #expect(SignalTargets.programs(behind: 1, for: SIGTERM, in: processes) == [3, 4])
     }
 
-    @Test("the shell below another program is passed over only after it has received a signal")
-    func launcher() {
-        func processes(waitCount: Int, command: pid_t) -> [Descendant] {
-            [
-                self.process(1), self.process(2, below: 1, shell: self.bash(waitCount: waitCount)),
-                self.process(command, below: 2),
-            ]
-        }
-        var targets = SignalTargets(signal: SIGINT)
-        #expect(targets.begin(with: [1], in: processes(waitCount: 1, command: 3), now: .zero) == [1])
-        // The shell has only just started its next command (process 4), so that command gets no signal yet.
-        #expect(targets.next(adding: [], in: processes(waitCount: 2, command: 4), now: .zero) == [])
-        #expect(targets.next(adding: [], in: processes(waitCount: 3, command: 4), now: .zero) == [4])
-        #expect(targets.next(adding: [4], in: [self.process(4)], now: .zero) == [])
+    @Test(
+        "a process whose parent ends during the stop gets the signal, but an earlier orphan does not",
+        arguments: [(SignalScope.server, [0: [1], 1: [3]]), (.first, [0: [1]]), (.all, [0: [1, 4, 2, 3]])]
+            as [(SignalScope, [Int: [pid_t]])]
+    )
+    func launcher(scope: SignalScope, expected: [Int: [pid_t]]) {
+        let before = [
+            self.process(1), self.process(4), self.process(2, below: 1, shell: self.bash()), self.process(3, below: 2),
+        ]
+        #expect(self.stop(before, then: [1, 3, 4].map { self.process($0) }, to: scope).signals == expected)
+    }
+
+    @Test(
+        "the job of a script with a trap gets the signal after half of the time that is left",
+        arguments: [(20, 60, 10), (nil, 60, 5), (20, 6, 3)] as [(Int?, Int, Int)]
+    )
+    func forwarded(limit: Int?, deadline: Int, second: Int) {
+        let before = [self.process(1, shell: self.bash(traps: [SIGTERM])), self.process(2, below: 1)]
+        let result = self.stop(
+            before,
+            then: [self.process(2)],
+            within: limit.map { .seconds($0) },
+            deadline: .seconds(deadline)
+        )
+        #expect(result.signals == [0: [1], second: [2]])
+    }
+
+    @Test("after a trap for EXIT, only a background job waits for the signal", arguments: [false, true])
+    func exitTrap(isJob: Bool) {
+        var server = self.process(2, below: 1)
+        server.hasOwnNullInput = isJob
+        let before = [self.process(1, shell: self.bash(traps: [SIGTERM, SIGVTALRM])), server]
+        #expect(self.stop(before, then: [self.process(2)]).signals == [0: [1], isJob ? 10 : 1: [2]])
+    }
+
+    @Test(
+        "a kill says whether the process had got the signal, and names the value that would help",
+        arguments: [
+            (SignalScope.server, "not sent the signal to p2: set signal-to to all"),
+            (.first, "not sent the signal to p2: set signal-to to server or all"),
+            (.all, "p2 had got the signal: raise stop-timeout"),
+        ]
+    )
+    func explanation(scope: SignalScope, text: String) throws {
+        let processes = [self.process(1, shell: self.bash(traps: [SIGTERM])), self.process(2, below: 1)]
+        let kill = try #require(self.stop(processes, then: processes, to: scope).rules.kill)
+        let options = ServiceOptions(stopSignal: SIGTERM, signalTo: scope, stopTimeout: nil)
+        #expect(options.explain(kill) { $0 }.contains(text))
     }
 
     @Test("the reader of a pipe gets the signal a second after the end of the other processes")

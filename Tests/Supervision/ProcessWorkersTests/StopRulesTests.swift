@@ -34,7 +34,7 @@ import Testing
     func signals(row: Int) {
         let (events, expected) = Self.table[row]
         var rules = StopRules(
-            .init(signal: SIGINT, signalsAll: false, timeLimit: .seconds(10), waitsForJobs: true),
+            .init(signal: SIGINT, signalTo: .server, timeLimit: .seconds(10), waitsForJobs: true),
             firstProcess: 1,
             deadlines: nil
         )

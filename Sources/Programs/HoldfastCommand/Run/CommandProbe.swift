@@ -44,7 +44,7 @@ struct CommandProbe: Sendable {
         let launch = Launch(
             arguments: ["/bin/sh", "-c", self.script].map { Array($0.utf8) },
             environment: self.environment,
-            service: ServiceOptions(stopSignal: SIGKILL, signalsAll: true, stopTimeout: .zero),
+            service: ServiceOptions(stopSignal: SIGKILL, signalTo: .all, stopTimeout: .zero),
             deadlines: ProgramDeadlines(stop: deadline, kill: deadline),
             usesNotifications: false,
             isolation: .init()

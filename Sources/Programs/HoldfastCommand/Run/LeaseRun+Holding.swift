@@ -70,7 +70,7 @@ extension LeaseRun {
 
         (status.state, status.commandStatus) = (.released, outcome?.termination?.exitStatus)
         var termination = outcome?.termination ?? .exited(ExitStatus.failure)
-        let kill = outcome?.killCause.map { "the command \(self.service.explain($0, spell: Self.option))" }
+        let kill = outcome?.kill.map { "the command \(self.service.explain($0, spell: Self.option))" }
         if outcome?.isLate == true {
             let lost = held.min { $0.commandDeadlines.stop < $1.commandDeadlines.stop } ?? held[0]
             (status.state, termination) = (.lost, .exited(ExitStatus.lost))

@@ -67,8 +67,13 @@ struct LeaseRun: ClusterCommand {
     @Option(help: ArgumentHelp("The signal that asks the command to stop, for example SIGINT.", valueName: "signal"))
     var stopSignal = "SIGTERM"
 
-    @Flag(help: "Send the stop signal to all processes of the command at once, and not only to the first one.")
-    var signalAll = false
+    @Option(
+        help: ArgumentHelp(
+            "Which processes get the stop signal: the server behind shells and launchers, only the first process, or all at once.",
+            valueName: "server|first|all"
+        )
+    )
+    var signalTo = SignalScope.server.rawValue
 
     @Option(
         help:
@@ -150,7 +155,7 @@ struct LeaseRun: ClusterCommand {
     var service: ServiceOptions {
         var service = ServiceOptions(
             stopSignal: signalNumber(named: self.stopSignal),
-            signalsAll: self.signalAll,
+            signalTo: SignalScope(rawValue: self.signalTo),
             stopTimeout: self.stopTimeout?.duration ?? (self.isService ? ServiceOptions.defaultStopTimeout : nil),
             address: self.address,
             device: self.device,

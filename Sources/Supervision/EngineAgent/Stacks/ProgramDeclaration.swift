@@ -24,7 +24,7 @@ struct ProgramDeclaration: AgentSettings {
     var watchdog: Duration?
     var stopSignal = "SIGTERM"
     var stopTimeout = ServiceOptions.defaultStopTimeout
-    var signalAll = false
+    var signalTo = SignalScope.server.rawValue
     var user: String?
     var logLinesPerSecond: Int?
     var rawOutput = false
@@ -47,7 +47,7 @@ struct ProgramDeclaration: AgentSettings {
         case startTimeout = "start-timeout"
         case stopSignal = "stop-signal"
         case stopTimeout = "stop-timeout"
-        case signalAll = "signal-all"
+        case signalTo = "signal-to"
         case logLinesPerSecond = "log-lines-per-second"
         case rawOutput = "raw-output"
         case leaseDuration = "lease-duration"
@@ -105,7 +105,7 @@ struct ProgramDeclaration: AgentSettings {
     private var service: ServiceOptions {
         var service = ServiceOptions(
             stopSignal: signalNumber(named: self.stopSignal),
-            signalsAll: self.signalAll,
+            signalTo: SignalScope(rawValue: self.signalTo),
             stopTimeout: self.stopTimeout,
             address: self.address,
             device: self.device,
@@ -183,7 +183,8 @@ struct ProgramDeclaration: AgentSettings {
             case .words(let words): Program(words[0], Array(words.dropFirst()))
             }
         (program.environment, program.directory, program.user) = (self.environment, self.directory, self.user)
-        (program.stopSignal, program.signalsAll) = (.init(number: self.service.stopSignal ?? SIGTERM), self.signalAll)
+        program.stopSignal = .init(number: self.service.stopSignal ?? SIGTERM)
+        program.signalTo = .init(scope: self.service.signalTo ?? .server)
         (program.logLinesPerSecond, program.hasRawOutput) = (self.logLinesPerSecond, self.rawOutput)
         program.isFromFile = true
         return program
