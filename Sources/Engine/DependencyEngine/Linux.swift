@@ -138,6 +138,8 @@ package func attributingCrashes<Result>(to worker: String, _ body: () -> Result)
 
 // MARK: Ending the process
 
+let hasProcessIDOne = getpid() == 1
+
 /// Ends the process after it has called the functions that were registered with `atexit`.
 func exitProcess(_ status: Int32) -> Never { exit(status) }
 

@@ -33,11 +33,14 @@ extension EngineRunner {
     /// - Parameter essential: the agent's own essential workers; see `Agent.essentialWorkers`.
     package func health(_ report: EngineReport, essential: [String]?, plugins: ExternalWorkers? = nil) -> AgentHealth {
         let runsStack = plugins?.stack != nil
+        let survivor = self.survivors.first.map { "\($0): \($1)" }
         guard report.state == .running else {
             let stackState = report.state == .idle ? "starting" : "stopping"
-            return AgentHealth(
+            var health = AgentHealth(
                 notReady: runsStack ? "the stack is \(stackState)" : "the engine is \(report.state.rawValue)"
             )
+            health.cause = survivor
+            return health
         }
         let unrequested = self.unrequestedWorkers
         let installed = report.manifolds.filter { $0.state != .unknown && !unrequested.contains($0.name) }
@@ -65,7 +68,8 @@ extension EngineRunner {
         let pausing = installed.filter {
             $0.state == .backingOff && !$0.isFailing && programs.isEmpty
         }.map(\.name)
-        let working = ready.union(standby).union(Set(pausing).subtracting(own))
+        let blocked = self.survivors.map(\.worker)
+        let working = ready.union(standby).union(Set(pausing).subtracting(own)).subtracting(blocked)
         let (missing, recent) = (
             (own + counted).first { !working.contains($0) }, counted.first(where: justStarted.contains)
         )
@@ -82,7 +86,9 @@ extension EngineRunner {
         let failing = installed.first {
             $0.isFailing && !standby.contains($0.name) || $0.abandoned > 0 || $0.state == .parked
         }
-        if let name = missing ?? (installed.first { $0.state == .backingOff && $0.isFailing } ?? failing)?.name {
+        if let survivor {
+            health.cause = survivor
+        } else if let name = missing ?? (installed.first { $0.state == .backingOff && $0.isFailing } ?? failing)?.name {
             let cause = try? self.why(name).rootCauses.first
             let isStopped = runsStack && cause?.state == .parked && cause?.lastError == nil
             health.cause = "\(cause?.name ?? name): \(isStopped ? "stopped " : "")\(cause?.reason ?? "not installed")"

@@ -28,6 +28,7 @@ final class GuardedProcess: Sendable {
             switch report {
             case .started(let id, let socket): (self.id, self.notifySocket) = (id, socket)
             case .late: self.isLate = true
+            case .protected, .survivor: break
             case .ended(let outcome): (self.outcome, self.isLate) = (outcome, outcome.isLate)
             case .notification(let text):
                 for message in ServiceMessage.parse(text) {
@@ -69,6 +70,9 @@ final class GuardedProcess: Sendable {
         try Task.checkCancellation()
         try program.checkShellLine()
         let permits = Permits.current
+        if !permits.all.isEmpty, let problem = ProcessTree.missingCapability {
+            throw ProgramError(description: problem)
+        }
         permits.programBegins()
         var hasGuard = false
         defer { if !hasGuard { permits.programEnded() } }
@@ -108,7 +112,8 @@ final class GuardedProcess: Sendable {
         (self.state, self.executable, self.permits, self.requests, self.log) = (
             state, program.name, permits, requests, log
         )
-        self.supervision = Task(executorPreference: Engine.threads) {
+        self.supervision = Task(executorPreference: Engine.threads) { [logger = Logger.current] in
+            let survivor = Locked<String?>(nil)
             async let logging: Void = log.write(logged, of: Self.firstProcess(in: state) ?? 0)
             async let _: Void = ProgramDeadlines.follow(permits.all.map { $0.changes() }) {
                 if let deadlines = permits.deadlines { requests.send(GuardRequest.event(.deadlines(deadlines))) }
@@ -116,6 +121,11 @@ final class GuardedProcess: Sendable {
             await reports.forEachLine(splittingAt: .max) { line in
                 guard let report = try? JSONDecoder().decode(GuardReport.self, from: Data(line)) else { return }
                 if case .late = report { log.enter(.stopping) }
+                if let warning = report.warning(hasLease: !permits.all.isEmpty) { logger.warning("\(warning)") }
+                if case .survivor = report, let problem = report.warning(hasLease: true) {
+                    survivor.withLock { $0 = problem }
+                    permits.programSurvives(problem)
+                }
                 setter.update { $0.apply(report, now: .sinceBoot()) }
             }
             if state.current.outcome == nil {
@@ -131,7 +141,7 @@ final class GuardedProcess: Sendable {
                     )
                 }
             }
-            permits.programEnded()
+            permits.programEnded(survivor: survivor.withLock { $0 })
             // Do not wait long for the end of the output, because an unrelated process may have received the pipe and
             // keep it open.
             for stream in streams.values { stream.closeSoon() }

@@ -142,7 +142,7 @@ public struct Program: Sendable {
     }
 
     /// Why this host could not run the program now.
-    var hostProblem: String? { self.service().floatingAddress?.problem ?? self.missingFile }
+    var hostProblem: String? { self.service().hostProblem ?? self.missingFile }
 
     /// Describes the directory or the executable if it cannot be used now.
     package var missingFile: String? {
@@ -219,7 +219,7 @@ public struct Program: Sendable {
                 logger.info("waiting for \(what)")
             }
         )
-        let coverage = Coverage(permit)
+        let coverage = Coverage(permit, holder: .current)
         let result: Result<[UInt8], any Error>
         do {
             result = .success(

@@ -23,8 +23,30 @@ package enum GuardReport: Codable, Sendable {
     case notification(String)
     /// The program's lease was not extended in time, so the guard is stopping the program.
     case late
+    /// The guard may not send signals to this process, because it runs as another user. Reported only once.
+    case protected(process: String)
+    /// This process still runs after SIGKILL. Reported only once.
+    case survivor(process: String)
     /// No process of the program is left.
     case ended(ProgramOutcome)
+
+    /// The text for the user if the report is about a process that the guard cannot end.
+    package func warning(hasLease: Bool) -> String? {
+        switch self {
+        case .protected(let process):
+            "cannot send signals to \(process), which runs as another user. "
+                + (hasLease
+                    ? "The lease is extended until this process ends, but the process continues if the lease is lost. "
+                    : "")
+                + "Run Holdfast as root or as that user to avoid this"
+        case .survivor(let process):
+            "\(process) cannot be killed"
+                + (hasLease
+                    ? ", so the lease is kept: end this process or power off the host, and only then run 'holdfast lease revoke'"
+                    : "")
+        case .started, .notification, .late, .ended: nil
+        }
+    }
 }
 
 /// How a program has ended.

@@ -24,6 +24,9 @@ package struct GuardedProgram {
     private var known: KnownProcesses?
     private var address: AddressKeeper?
     private var hasKilledKnown = false
+    private var hasReportedProtected = false
+    /// Whether a process of the program has survived SIGKILL.
+    package private(set) var hasSurvivor = false
     /// The process group in which the guard has started. In a terminal, `lease run` and its command share this group.
     private let supervisorGroup = getpgrp()
     /// All processes of the program, if the latest call of `next` has completed a periodic search.
@@ -85,7 +88,7 @@ package struct GuardedProgram {
             guard self.outcome.termination == nil else { return }
             let processes = StopRules.nearest(self.processes)
             for process in SignalTargets.programs(behind: self.firstProcess, for: number, in: processes) {
-                kill(process, number)
+                self.send(number, to: process)
             }
         case .received(let number, let isForGroup):
             let isStop = number == SIGTERM || number == self.rules.options.signal && !isForGroup
@@ -108,7 +111,7 @@ package struct GuardedProgram {
         let processes = Array(self.processes.prefix { isForAll || $0.isChild })
         for process in processes where !(isForGroup && process.group == self.supervisorGroup) {
             if isForAll || (hasFirstEnded ? process.isChild : process.id == self.firstProcess) {
-                kill(process.id, number)
+                self.send(number, to: process.id)
             }
         }
         // Record the interrupt, so that the script's background jobs are stopped if the interrupt ends the script. They
@@ -159,6 +162,7 @@ package struct GuardedProgram {
         }
         let isSearching = self.known.map { $0.nextSearch <= .sinceBoot() } ?? false
         if isSearching { self.searchResult = self.known?.continueSearch() }
+        if let processes = self.searchResult { self.reportProtected(in: processes) }
 
         // If the supervisor is not reading the guard's reports, leave the program's sd_notify(3) messages unread,
         // because forwarding them would block.
@@ -191,7 +195,7 @@ package struct GuardedProgram {
         self.rules.advance(to: .sinceBoot())
         guard self.rules.isKilling else {
             for (process, signal) in self.rules.stopSignals(for: self.processes, now: .sinceBoot()) {
-                kill(process, signal)
+                self.send(signal, to: process)
             }
             return
         }
@@ -207,6 +211,30 @@ package struct GuardedProgram {
             self.known?.requestSearch()
         }
         self.killAll(ProcessTree(), &killedGroups)
+        self.reportSurvivor()
+    }
+
+    /// Sends a signal, and tells the supervisor if that is not permitted.
+    private mutating func send(_ signal: Int32, to process: pid_t) {
+        if kill(process, signal) < 0, errno == EPERM { self.reportProtected(in: self.processes) }
+    }
+
+    private mutating func reportProtected(in processes: some Sequence<Descendant>) {
+        guard !self.hasReportedProtected, let process = processes.first(where: \.isProtected), self.canReport else {
+            return
+        }
+        self.hasReportedProtected = true
+        self.supervisor.send(GuardReport.protected(process: process.description))
+    }
+
+    /// Tells the supervisor if SIGKILL has had no effect, whether it was refused or the process cannot react to it.
+    private mutating func reportSurvivor() {
+        guard !self.hasSurvivor, self.rules.isKillOverdue(now: .sinceBoot()), self.canReport else { return }
+        // A zombie survives too if one of its threads cannot end.
+        let processes = Array(ProcessTree())
+        guard let process = processes.first(where: { !$0.isZombie && !$0.isGuard }) ?? processes.first else { return }
+        self.hasSurvivor = true
+        self.supervisor.send(GuardReport.survivor(process: process.description))
     }
 
     private func killAll(_ processes: some Sequence<Descendant>, _ killedGroups: inout Set<pid_t>) {

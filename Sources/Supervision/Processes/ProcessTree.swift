@@ -47,6 +47,16 @@ package struct ProcessTree: Sequence, IteratorProtocol {
 
     package static var isAvailable: Bool { access("/proc/thread-self/children", R_OK) == 0 }
 
+    /// Why this process must not run a program under a lease: it could start the program as another user, and would
+    /// then be unable to kill it. Nil if there is no such problem.
+    package static var missingCapability: String? {
+        let (killBit, setUserBit): (UInt64, UInt64) = (1 << 5, 1 << 7)
+        let capabilities = ProcessStatus(of: "self")["CapEff"].first.flatMap { UInt64($0, radix: 16) } ?? 0
+        guard capabilities & (killBit | setUserBit) == setUserBit else { return nil }
+        return
+            "this process could not kill a program that changes its user: add the capability CAP_KILL, or drop CAP_SETUID"
+    }
+
     /// Which of the ids in the `NSpid` line of `/proc/PID/status` is valid in this process's PID namespace, as an
     /// index. That line lists several ids for a process if `/proc` belongs to an outer namespace.
     private static let namespaceIndex = Swift.max(ProcessStatus(of: "self")["NSpid"].count - 1, 0)

@@ -41,6 +41,9 @@ package struct ServiceOptions: Sendable {
         self.address.flatMap { FloatingAddress($0, device: self.device ?? "") }
     }
 
+    /// Why this host could not run the service under a lease now. Such a host must not compete for the lease.
+    package var hostProblem: String? { ProcessTree.missingCapability ?? self.floatingAddress?.problem }
+
     /// Returns the first option that is not valid. `text` describes the problem, and continues a sentence that begins
     /// with the option's name.
     package func problem(spell: (String) -> String = { $0 }) -> (option: String, text: String)? {

@@ -52,6 +52,8 @@ package struct StopRules {
         package static let onRequest = Kill(cause: .request)
     }
 
+    /// A process that still runs this long after SIGKILL cannot be killed, for example because it waits for a disk.
+    package static let survivalTime = Duration.seconds(2)
     /// A search for shells ends after this many processes, so that it does not delay the stop of a large program.
     static let longestSearch = 64
     /// After the program's first process has ended, its other processes, such as `tee`, get this much time to end
@@ -128,6 +130,9 @@ package struct StopRules {
     /// Whether all processes must be killed now, except those for which `spares` returns true.
     package var isKilling: Bool { self.killingSince != nil }
 
+    /// Whether the processes have had enough time to end after SIGKILL.
+    func isKillOverdue(now: Uptime) -> Bool { self.killingSince.map { now >= $0 + Self.survivalTime } ?? false }
+
     /// Whether `process` must not be killed yet, because it is the guard of a `lease run` that the program has started.
     /// Such a guard needs time to revoke its leases.
     package func spares(_ process: Descendant, now: Uptime) -> Bool {
@@ -190,6 +195,7 @@ package struct StopRules {
     /// Returns the time until the next signal can become due, if no event happens. Nil means no limit.
     package func pause(now: Uptime) -> Duration? {
         // No event announces new processes or orphans, so the caller has to keep looking for them.
+        if self.isKillOverdue(now: now) { return .milliseconds(500) }
         if let since = self.killingSince { return min(now - since, .milliseconds(50)) }
         var nextSearch: Uptime?
         if self.isStopping, self.firstEndedAt != nil {

@@ -51,7 +51,7 @@ extension EngineMachine {
             abandoned: self.nodes[id].abandonedCount,
             declaredAt: manifold?.site,
             origin: manifold.map { $0.value.origin ?? "built in" },
-            standby: self.nodes[id].isOff ? true : nil,
+            standby: self.nodes[id].isOff && self.nodes[id].abandonedCount == 0 ? true : nil,
             prefix: manifold?.value.prefix
         )
     }
@@ -115,7 +115,8 @@ extension EngineMachine {
 
     /// Explains why a manifold is not ready, and mentions its abandoned workers. Nil if there is nothing to report.
     func reason(_ id: ManifoldID, now: Duration) -> String? {
-        let (reason, count) = (self.reasonForState(id, now: now), self.nodes[id].abandonedCount)
+        let reason = self.survivors[id]?.first ?? self.reasonForState(id, now: now)
+        let count = self.nodes[id].abandonedCount
         guard count > 0 else { return reason }
         return "\(reason ?? "running"); "
             + (count == 1 ? "an abandoned worker still runs" : "\(count) abandoned workers still run")

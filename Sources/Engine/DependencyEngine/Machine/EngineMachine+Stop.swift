@@ -223,6 +223,21 @@ extension EngineMachine {
         self.setStateTimer(id, after: self.nodes[id].stopDeadlines.cancelled)
     }
 
+    /// Whether the engine must keep waiting for a lease's holder, because a process under that lease cannot be killed.
+    /// If the engine ended, the lease would expire while the process still runs.
+    func waitsForSurvivors(_ id: ManifoldID) -> Bool {
+        guard self.survivors[id] != nil else { return false }
+        return self.state == .running || self.fatalErrors.isEmpty && !self.configuration.isProcessOne
+    }
+
+    mutating func survivorEnded(_ id: ManifoldID, _ problem: String) {
+        let others = self.survivors[id]?.filter { $0 != problem } ?? []
+        self.survivors[id] = others.isEmpty ? nil : others
+        // The holder needs time to release its lease.
+        guard self.nodes[id].isStopRequested else { return }
+        self.setStateTimer(id, after: max(self.nodes[id].stopDeadlines.graceful, Permits.longestEnd))
+    }
+
     /// Stops waiting for a worker or start function that does not end, and continues as if it had ended.
     mutating func abandon(_ id: ManifoldID) {
         self.nodes[id].abandonedCount += 1
@@ -304,6 +319,7 @@ extension EngineMachine {
         let wasReady = self.nodes[id].isReady
         if self.nodes[id].isPublished { self.actions.append(.retract(id)) }
         self.endSettling(id)
+        self.survivors[id] = nil
         // The value is gone, so its loans get no time to finish.
         self.cancelLoans(of: id)
         self.setDown(id, self.nodes[id].hold)

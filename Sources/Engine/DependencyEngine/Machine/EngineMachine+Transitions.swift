@@ -59,6 +59,7 @@ extension EngineMachine {
             self.setStateTimer(id, after: self.extraTime(id))
         case (.stopping(_, let stop), .timeout) where stop.progress == .requested && self.extraTime(id) > .zero:
             self.setStateTimer(id, after: self.extraTime(id))
+        case (.stopping, .timeout) where self.waitsForSurvivors(id): self.setStateTimer(id, after: .seconds(1))
 
         // Transitions to `running`, or to the next phase of `running`.
         case (.down, .timeout): self.endBackoff(id)
@@ -111,6 +112,8 @@ extension EngineMachine {
             self.awaitInput(name, of: id)
         case (.stopping, .worker(.lostPermitOfLoans)): self.cancelLoans(of: id)
         case (.running, .worker(.holdsPermit)): self.beginTenure(of: id)
+        case (_, .worker(.hasSurvivor(let problem))): self.survivors[id, default: []].append(problem)
+        case (_, .worker(.survivorEnded(let problem))): self.survivorEnded(id, problem)
         case (_, .worker(.finishedDraining)): self.stopWaitingForDrain(of: id)
         case (_, .worker(.needsTime(let time))): self.nodes[id].extendedUntil = self.now + time
         case (_, .worker(.warns(let problem))): self.report(.warning, id, reason: problem)

@@ -46,6 +46,8 @@ package struct EngineMachine: Sendable {
     var undecidedStops: [ManifoldID] = []
     var stopOrders = StopOrders()
     var stopGroups = StopGroups()
+    /// For each holder of a lease, the descriptions of the processes under that lease that have survived SIGKILL.
+    var survivors: [ManifoldID: [String]] = [:]
     /// The sum of `MachineNode.loanCount` over all nodes.
     var loanCount = 0
     var repeatedJobs = RepeatedJobs()

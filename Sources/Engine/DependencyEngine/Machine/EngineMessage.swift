@@ -51,6 +51,10 @@ package enum WorkerMessage: Sendable {
     /// Something is wrong with the worker, but it continues to run. The text continues a sentence that begins with the
     /// name of the manifold.
     indirect case warns(String)
+    /// A program under the worker's permit has a process that has survived SIGKILL. The text describes it.
+    indirect case hasSurvivor(String)
+    /// The program that `hasSurvivor` has reported with this text has ended.
+    indirect case survivorEnded(String)
     /// The worker asks for this much time from now to become ready or to stop; see
     /// `WorkerContext.extendTimeLimit(by:)`.
     indirect case needsTime(Duration)

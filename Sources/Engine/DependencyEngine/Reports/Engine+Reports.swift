@@ -56,6 +56,11 @@ extension EngineRunner {
     /// The workers that were asked to stop, and have not ended yet.
     package var endingWorkers: [String] { self.machine.nodes.filter(\.isStopRequested).map(\.name).sorted() }
 
+    /// The workers that keep a lease because a process cannot be killed, each with a description of that process.
+    package var survivors: [(worker: String, problem: String)] {
+        self.machine.survivors.map { (self.machine.nodes[$0].name, $1.first ?? "") }.sorted { $0 < $1 }
+    }
+
     /// The programs that a forced shutdown would kill.
     package var runningPrograms: [String] {
         self.machine.nodes.filter {

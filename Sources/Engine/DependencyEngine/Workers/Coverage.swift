@@ -18,16 +18,18 @@ package final class Coverage: Sendable {
         /// The users for which the engine no longer waits. They may still run.
         var abandoned: Set<ObjectIdentifier> = []
         var programCount = 0
+        /// The worker that holds the permit, until the permit has ended.
+        var holder: WorkerContext?
         var waiter: (isDone: @Sendable (State) -> Bool, result: FirstResult<Void>)?
     }
 
-    /// How long `end` waits for the remaining programs to exit after it has called `Permit.stopPrograms`.
-    private static let longestKill = Duration.seconds(2)
-
     let permit: any Permit
-    private let state = Locked(State())
+    private let state: Locked<State>
 
-    package init(_ permit: any Permit) { self.permit = permit }
+    package init(_ permit: any Permit, holder: WorkerContext?) {
+        self.permit = permit
+        self.state = Locked(State(holder: holder))
+    }
 
     var users: [any Covered] { self.state.withLock { Array($0.users.values) } }
 
@@ -47,24 +49,27 @@ package final class Coverage: Sendable {
 
     func countPrograms(_ difference: Int) { self.change { $0.programCount += difference } }
 
-    /// Waits until each covered worker and loan has ended or was abandoned, even if the task is cancelled.
-    func untilUsersHaveEnded() async { await self.wait(for: FirstResult()) { $0.users.isEmpty } }
+    func tellHolder(_ message: WorkerMessage) { self.state.withLock { $0.holder }?.send(message) }
 
-    /// Stops the remaining programs, and then gives up the permit. This also works in a cancelled task. Call this when
-    /// the covered workers have ended.
+    /// Waits until each covered worker and loan has ended or was abandoned, even if the task is cancelled.
+    func untilUsersHaveEnded() async { await self.wait { $0.users.isEmpty } }
+
+    /// Stops the remaining programs, and gives up the permit when they have ended, however long that takes. This also
+    /// works in a cancelled task. Call this when the covered workers have ended.
     package func end(hasFailed: Bool) async {
         // Programs may still run although the workers have ended, for example if a probe or a leftover task has started
         // them.
         self.permit.stopPrograms()
-        let (result, clock) = (FirstResult<Void>(), EngineClock.real)
-        let timer = clock.call(at: clock.elapsed + Self.longestKill) { result.complete(.success(())) }
-        await self.wait(for: result) { $0.programCount == 0 }
-        timer.cancel()
-        let isUnused = self.state.withLock { $0.programCount == 0 && $0.abandoned.isEmpty }
+        await self.wait { $0.programCount == 0 }
+        let isUnused = self.state.withLock { state in
+            state.holder = nil
+            return state.abandoned.isEmpty
+        }
         await self.permit.end(isUnused: isUnused, hasFailed: hasFailed)
     }
 
-    private func wait(for result: FirstResult<Void>, _ isDone: @escaping @Sendable (State) -> Bool) async {
+    private func wait(until isDone: @escaping @Sendable (State) -> Bool) async {
+        let result = FirstResult<Void>()
         self.change { $0.waiter = (isDone, result) }
         try? await result.value()
     }
@@ -86,7 +91,7 @@ extension WorkerContext {
     /// the worker fails. In both cases, the engine stops the dependents first. Once the worker is ready, `body` must
     /// not return before the worker is asked to stop, unless the worker is a job.
     package func run(under permit: any Permit, _ body: () async throws -> Void) async throws {
-        let coverage = Coverage(permit)
+        let coverage = Coverage(permit, holder: self)
         self.stop.state.state.withLock { $0.ownCoverage = coverage }
         self.send(.holdsPermit)
         let errorInStop = await withTaskGroup(of: Void.self) { group -> (any Error)? in

@@ -62,8 +62,21 @@ package struct Permits: Sendable {
     /// Call this before you first read `deadlines` for the program.
     package func programBegins() { for coverage in self.coverages { coverage.countPrograms(1) } }
 
+    /// Reports that a process of a program has survived SIGKILL. The holders of the permits then count as unhealthy,
+    /// and the engine waits for them without a time limit.
+    package func programSurvives(_ problem: String) {
+        for coverage in self.coverages { coverage.tellHolder(.hasSurvivor(problem)) }
+    }
+
     /// Call this once for each `programBegins`, when no process of the program is left.
-    package func programEnded() { for coverage in self.coverages { coverage.countPrograms(-1) } }
+    ///
+    /// - Parameter survivor: the text that was passed to `programSurvives`, if any.
+    package func programEnded(survivor: String? = nil) {
+        for coverage in self.coverages {
+            if let survivor { coverage.tellHolder(.survivorEnded(survivor)) }
+            coverage.countPrograms(-1)
+        }
+    }
 
     package func adding(own coverage: Coverage) -> Permits {
         Permits(coverages: self.coverages + [coverage], own: coverage.permit)

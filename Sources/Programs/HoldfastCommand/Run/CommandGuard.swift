@@ -32,7 +32,6 @@ struct CommandGuard {
     /// The task that keeps extending the leases while the command has processes that the guard cannot kill.
     private var extensions: Task<Void, any Error>?
     private var hasReportedJobs = false
-    private var hasReportedProtected = false
 
     static func main(socket descriptor: Int32) -> Never {
         holdfast_set_name(Self.name)
@@ -67,15 +66,9 @@ struct CommandGuard {
         {
             Notices.print("holding the lease until the command's background process \(rest) has ended")
         }
-        guard let protected = processes.first(where: \.isProtected) else {
+        guard program.hasSurvivor || processes.contains(where: \.isProtected) else {
             self.extensions.take()?.cancel()
             return
-        }
-        if !exchange(&self.hasReportedProtected, with: true) {
-            Notices.print(
-                "warning: cannot send signals to \(protected), which runs as another user. The lease is extended until this "
-                    + "process ends, but the process continues if the lease is lost. Run holdfast as the same user to avoid this"
-            )
         }
         guard self.extensions == nil else { return }
         self.extensions = Task.detached { [job] in

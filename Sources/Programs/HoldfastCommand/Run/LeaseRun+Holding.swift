@@ -61,10 +61,14 @@ extension LeaseRun {
         let probing = Task {
             try await self.stopIfUnhealthy(Self.environment(held, slot: slot), commandGuard, unit, stage)
         }
-        let outcome = await Self.sendDeadlines(of: held, to: commandGuard, unit)
+        let outcome = await Self.sendDeadlines(of: held, to: commandGuard) { [status] in
+            unit?.handle($0)
+            self.warn(about: $0, status, stage)
+        }
         if outcome == nil { self.service.floatingAddress?.remove() }
         probing.cancel()
-        let lastStage = stage.withLock { exchange(&$0, with: .waiting) }
+        var lastStage = stage.withLock { exchange(&$0, with: .waiting) }
+        if case .blocked(let isStopping) = lastStage { lastStage = .running(isStopping: isStopping) }
         warning.cancel()
         _ = await warning.result
 
@@ -121,6 +125,16 @@ extension LeaseRun {
         return problem
     }
 
+    /// Tells the user about a process that the guard cannot end.
+    private func warn(about report: GuardReport, _ status: RunStatus, _ stage: Locked<Stage>) {
+        guard let warning = report.warning(hasLease: true) else { return }
+        guard case .survivor = report else { return Notices.print("warning: \(warning)") }
+        self.report(RunStatus(state: .unhealthy, leases: status.leases, reason: warning))
+        // The end of process 1 makes the kernel kill all other processes of its container.
+        if getpid() == 1 { self.exitWithoutRelease() }
+        stage.withLock { if case .running(let isStopping) = $0 { $0 = .blocked(isStopping: isStopping) } }
+    }
+
     /// Warns if the command still runs a second after a lease was lost. This happens if one of its processes cannot be
     /// killed.
     private func reportSurvivors(of held: [HeldLease], _ status: RunStatus) async throws {
@@ -135,7 +149,11 @@ extension LeaseRun {
 
     /// After each change of a lease, sends the guard process the new times by which it must stop the command. Returns
     /// the command's outcome when the command has ended.
-    private static func sendDeadlines(of held: [HeldLease], to commandGuard: GuardConnection, _ unit: UnitReporter?)
+    private static func sendDeadlines(
+        of held: [HeldLease],
+        to commandGuard: GuardConnection,
+        onReport: @escaping @Sendable (GuardReport) -> Void
+    )
         async -> ProgramOutcome?
     {
         await withDiscardingTaskGroup { group in
@@ -146,7 +164,7 @@ extension LeaseRun {
             }
             for lease in held { group.addTask { await Self.reportRequest(for: lease) } }
             defer { group.cancelAll() }
-            return await commandGuard.outcome { unit?.handle($0) }
+            return await commandGuard.outcome(onReport: onReport)
         }
     }
 

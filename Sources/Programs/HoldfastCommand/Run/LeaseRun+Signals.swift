@@ -17,6 +17,9 @@ extension LeaseRun {
         /// The command runs, and signals are passed on to it. `isStopping` is true once a signal has asked `lease run`
         /// to end.
         case running(isStopping: Bool)
+        /// A process of the command has survived SIGKILL, so `lease run` keeps its leases. A second request to end makes
+        /// it exit without releasing them.
+        case blocked(isStopping: Bool)
     }
 
     func execute() async throws -> Int32 {
@@ -40,6 +43,13 @@ extension LeaseRun {
         return termination.exitStatus
     }
 
+    /// Ends this process while a process of the command still runs. The guard keeps extending the leases if it can.
+    func exitWithoutRelease() -> Never {
+        Notices.print("exiting without releasing the lease, because a process of the command is still running")
+        Notices.flush()
+        _exit(ExitStatus.failure)
+    }
+
     /// Writes the status file, and prints the reason if there is one.
     func report(_ status: RunStatus) {
         if let reason = status.reason, !(self.quiet && status.state == .busy) { Notices.print(reason) }
@@ -57,7 +67,7 @@ extension LeaseRun {
             return paths.contains { access($0, F_OK) == 0 }
                 ? ("cannot execute \(name): check its permissions", 126) : ("command not found: \(name)", 127)
         }
-        return self.service.floatingAddress?.problem.map { ($0, ExitStatus.failure) }
+        return self.service.hostProblem.map { ($0, ExitStatus.failure) }
     }
 
     /// Claims the leases and runs the command. Returns how this process must end.
@@ -80,6 +90,10 @@ extension LeaseRun {
                         if case .running(let isStopping) = stage {
                             commandGuard.send(.received(number, isForGroup: isForGroup))
                             stage = .running(isStopping: isStopping || endsWait && number != SIGHUP)
+                        }
+                        if case .blocked(let isStopping) = stage, endsWait, number != SIGHUP {
+                            if isStopping { self.exitWithoutRelease() }
+                            stage = .blocked(isStopping: true)
                         }
                         if case .waiting = stage, endsWait { stage = .interrupted(by: number) }
                         return stage

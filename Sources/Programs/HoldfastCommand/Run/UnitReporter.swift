@@ -89,6 +89,8 @@ struct UnitReporter: Sendable {
         case .late, .ended:
             self.phase.withLock { $0 = .ending }
             self.notifier.notify(.watchdog, .status("giving up the lease"))
+        case .protected: break
+        case .survivor: self.notifier.notify(.status(report.warning(hasLease: true) ?? ""))
         case .notification(let text):
             for message in ServiceMessage.parse(text) { self.handle(message) }
             let dropped = Self.droppedKeys + (self.awaitsProbe.withLock { $0 } ? ["READY"] : [])
