@@ -1,4 +1,4 @@
-// This file contains all of the engine's calls into the C library. To port the engine to another system, begin here.
+// This file contains the engine's own calls into the C library. To port the engine to another system, begin here.
 
 import Glibc
 import HoldfastCCrash
@@ -71,46 +71,6 @@ func usableCores(online: Int, read: (String) -> String) -> Int {
         if times.count == 2 { count = min(count, (times[0] - 1) / times[1] + 1) }
     }
     return max(count, 1)
-}
-
-/// Runs `body` on a new thread. On Linux, tools such as `top` show its name.
-///
-/// - Returns: False if the system cannot create another thread.
-@discardableResult
-func startThread(name: String, _ body: @escaping @Sendable () -> Void) -> Bool {
-    let start = Unmanaged.passRetained(
-        ThreadStart {
-            // Set the thread's name through /proc, because Swift's module for the C library declares neither
-            // `pthread_setname_np` nor `prctl`.
-            if let file = fopen("/proc/thread-self/comm", "we") {
-                fputs(name, file)
-                fclose(file)
-            }
-            body()
-        }
-    )
-    var thread = pthread_t()
-    let status = pthread_create(&thread, nil, runThread, start.toOpaque())
-    if status != 0 { start.release() }
-    return status == 0
-}
-
-private final class ThreadStart: Sendable {
-    let body: @Sendable () -> Void
-
-    init(body: @escaping @Sendable () -> Void) {
-        self.body = body
-    }
-}
-
-private typealias ThreadArgument = UnsafeMutableRawPointer?
-
-private func runThread(_ argument: ThreadArgument) -> UnsafeMutableRawPointer? {
-    // The system releases the memory of a detached thread when the thread ends.
-    pthread_detach(pthread_self())
-    let argument: UnsafeMutableRawPointer? = argument
-    if let argument { Unmanaged<ThreadStart>.fromOpaque(argument).takeRetainedValue().body() }
-    return nil
 }
 
 // MARK: Crashes

@@ -1,4 +1,3 @@
-import Dispatch
 import Glibc
 import HoldfastCProcess
 import HoldfastUtilities
@@ -87,16 +86,17 @@ struct AddressKeeper {
     private static let announcementCount = 3
 
     private let address: FloatingAddress
-    private let queue = DispatchQueue(label: "address")
+    private let thread = SerialThread(name: "address")
     private let state = Locked((announcements: Self.announcementCount, problem: String?.none))
     private var nextRenewal = Uptime.zero
     private var deadline: Uptime
     private var isRemoved = false
 
-    /// Adds the address to the network device. This initializer starts no thread, so that the guard process can still
-    /// fork safely afterwards.
+    /// Adds the address to the network device. Call this before the program starts, because the program could use up
+    /// the limit of threads.
     init(_ address: FloatingAddress, until deadline: Uptime) throws(LaunchError) {
         (self.address, self.deadline) = (address, deadline)
+        guard self.thread.start() else { throw LaunchError("cannot start a thread for the address", EAGAIN) }
         // Remove the address first, because another program may have added it permanently, without a lifetime.
         address.remove()
         guard try address.renew(until: deadline) else {
@@ -112,7 +112,7 @@ struct AddressKeeper {
         guard !self.isRemoved, exchange(&self.deadline, with: deadline) != deadline || .sinceBoot() >= self.nextRenewal
         else { return }
         self.nextRenewal = .sinceBoot() + .milliseconds(750)
-        self.queue.async { [address, state] in
+        self.thread.async { [address, state] in
             do {
                 let isNew = try address.renew(until: deadline)
                 let isDue = state.withLock { state in
@@ -126,12 +126,12 @@ struct AddressKeeper {
     }
 
     mutating func beginRemoval() {
-        if !exchange(&self.isRemoved, with: true) { self.queue.async { [address] in address.remove() } }
+        if !exchange(&self.isRemoved, with: true) { self.thread.async { [address] in address.remove() } }
     }
 
     /// Blocks until the address is gone.
     mutating func remove() {
         self.beginRemoval()
-        self.queue.sync {}
+        self.thread.flush(within: .seconds(86_400))
     }
 }

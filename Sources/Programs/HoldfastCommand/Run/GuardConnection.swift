@@ -1,4 +1,3 @@
-import Dispatch
 import Glibc
 import HoldfastCProcess
 import HoldfastCommandLineSupport
@@ -12,10 +11,12 @@ struct GuardConnection: Sendable {
     /// The children that this process had before it started the guard. They do not belong to the command. For example,
     /// a shell with background jobs may have replaced itself with `holdfast`.
     private let otherChildren: Set<pid_t>
-    private let writes = DispatchQueue(label: "messages to the guard")
-    /// Work on this serial queue runs only after the guard process has ended, because the queue's first block waits for
-    /// that.
-    private let afterGuard = DispatchQueue(label: "waiting for the guard")
+    /// The thread that sends the messages. Run each task on it that a change of a lease or a signal wakes up, because
+    /// the command can use up the limit of processes. Swift's pool would then delay both the task and its waker.
+    let thread = SerialThread(name: "to guard")
+    private let reads = SerialThread(name: "from guard")
+    /// Work on this thread runs only after the guard process has ended, because its first closure waits for that.
+    private let afterGuard = SerialThread(name: "after guard")
 
     /// Starts the guard. Call this before opening any file or connection, so that the command inherits only the file
     /// descriptors that the user has passed to `lease run`.
@@ -24,6 +25,9 @@ struct GuardConnection: Sendable {
             throw CommandError(
                 "cannot find the processes of a command: mount /proc, and use a kernel with CONFIG_PROC_CHILDREN"
             )
+        }
+        guard [self.thread, self.reads, self.afterGuard, Notices.thread].allSatisfy({ $0.start() }) else {
+            throw CommandError("cannot start a thread", errno: EAGAIN)
         }
         self.otherChildren = Set(ProcessTree().map(\.id))
         holdfast_adopt_orphans()
@@ -37,16 +41,16 @@ struct GuardConnection: Sendable {
         self.afterGuard.async { Self.reap(until: process) }
     }
 
-    func start(_ job: CommandGuard.Job) { self.writes.async { self.socket.send(job) } }
+    func start(_ job: CommandGuard.Job) { self.thread.async { self.socket.send(job) } }
 
     /// Sends a message without blocking.
-    func send(_ message: GuardRequest) { self.writes.async { self.socket.send(message) } }
+    func send(_ message: GuardRequest) { self.thread.async { self.socket.send(message) } }
 
     /// Waits until all processes of the command have ended, even if the task is cancelled. Returns `nil` if the guard
     /// was killed. `onReport` receives the reports of the guard on another thread.
     func outcome(onReport: @escaping @Sendable (GuardReport) -> Void) async -> ProgramOutcome? {
         await withCheckedContinuation { continuation in
-            DispatchQueue(label: "waiting for the outcome").async {
+            self.reads.async {
                 var socket = self.socket
                 var notifySocket: String?
                 while let reports = socket.receive(GuardReport.self) {
@@ -56,9 +60,11 @@ struct GuardConnection: Sendable {
                         if case .ended(let outcome) = report { return continuation.resume(returning: outcome) }
                     }
                 }
-                self.afterGuard.sync { ProcessTree.killAll(except: self.otherChildren) }
-                NotifySocket.remove(notifySocket)
-                continuation.resume(returning: nil)
+                self.afterGuard.async { [notifySocket] in
+                    ProcessTree.killAll(except: self.otherChildren)
+                    NotifySocket.remove(notifySocket)
+                    continuation.resume(returning: nil)
+                }
             }
         }
     }

@@ -157,12 +157,14 @@ extension LeaseRun {
         async -> ProgramOutcome?
     {
         await withDiscardingTaskGroup { group in
-            group.addTask {
+            group.addTask(executorPreference: commandGuard.thread) {
                 await ProgramDeadlines.follow(held.map { $0.changes() }) {
                     if let deadlines = Self.deadlines(of: held) { commandGuard.send(.event(.deadlines(deadlines))) }
                 }
             }
-            for lease in held { group.addTask { await Self.reportRequest(for: lease) } }
+            for lease in held {
+                group.addTask(executorPreference: commandGuard.thread) { await Self.reportRequest(for: lease) }
+            }
             defer { group.cancelAll() }
             return await commandGuard.outcome(onReport: onReport)
         }

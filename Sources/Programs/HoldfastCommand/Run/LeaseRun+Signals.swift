@@ -1,4 +1,3 @@
-import Dispatch
 import Glibc
 import HoldfastCProcess
 import HoldfastClient
@@ -83,7 +82,7 @@ extension LeaseRun {
             let unit = UnitReporter(startTime: self.startTimeout?.duration, isProbed: self.probe != nil)
             Task { try? await unit?.run() }
             let run = Task { try await withClient { try await self.run($0, commandGuard, unit, stage) } }
-            Task {
+            Task(executorPreference: commandGuard.thread) {
                 for await (number, isForGroup) in signals {
                     let current = stage.withLock { stage in
                         let endsWait = self.endsWait(number, isForGroup: isForGroup)
@@ -143,19 +142,20 @@ extension LeaseRun {
             numbers.append(self.stopSignalNumber)
         }
         for number in numbers { holdfast_report_signal(number, ends[1]) }
-        return AsyncStream { [ends] signals in
-            DispatchQueue(label: "signals").async {
-                while let bytes = readBytes(from: ends[0]) {
-                    for byte in bytes.map(Int32.init) {
-                        let number = byte & ~HOLDFAST_FROM_KERNEL
-                        // A signal from the kernel normally goes to the whole process group, which includes the
-                        // command. The exception is the SIGHUP for a closed terminal, which the kernel sends only to
-                        // the session leader.
-                        let isForLeader = number == SIGHUP && getsid(0) == getpid()
-                        signals.yield((number, byte != number && !isForLeader))
-                    }
+        let (stream, signals) = AsyncStream.makeStream(of: (number: Int32, isForGroup: Bool).self)
+        let hasThread = startThread(name: "signals") { [ends] in
+            while let bytes = readBytes(from: ends[0]) {
+                for byte in bytes.map(Int32.init) {
+                    let number = byte & ~HOLDFAST_FROM_KERNEL
+                    // A signal from the kernel normally goes to the whole process group, which includes the command.
+                    // The exception is the SIGHUP for a closed terminal, which the kernel sends only to the session
+                    // leader.
+                    let isForLeader = number == SIGHUP && getsid(0) == getpid()
+                    signals.yield((number, byte != number && !isForLeader))
                 }
             }
         }
+        guard hasThread else { throw CommandError("cannot start a thread", errno: EAGAIN) }
+        return stream
     }
 }

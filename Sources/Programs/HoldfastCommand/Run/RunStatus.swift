@@ -78,16 +78,12 @@ struct RunStatus: Encodable {
 /// Prints messages of `lease run` without blocking the caller. Standard error can be a full pipe, for example to a
 /// pager.
 enum Notices {
-    private static let queue = DispatchQueue(label: "notices")
+    static let thread = SerialThread(name: "notices")
 
     static func print(_ message: String) {
-        Self.queue.async { Terminal.write("holdfast: \(message)\n", toStandardError: true) }
+        Self.thread.async { Terminal.write("holdfast: \(message)\n", toStandardError: true) }
     }
 
     /// Blocks until all messages are printed, but at most for a second. Call this immediately before the process ends.
-    static func flush() {
-        let done = MonotonicSemaphore()
-        Self.queue.async { done.signal() }
-        done.wait(upTo: .seconds(1))
-    }
+    static func flush() { Self.thread.flush(within: .seconds(1)) }
 }
