@@ -1,3 +1,4 @@
+import HoldfastUtilities
 package import Logging
 
 /// Elects one leader among all programs that use the same lease. Thread-safe.
@@ -59,8 +60,16 @@ public struct Election: Sendable {
         check: HostCheck? = nil,
         timeToFail: Duration = .zero,
         logger: Logger? = nil,
-        onWait: @escaping @Sendable (WaitReason) -> Void
+        onWait reportWait: @escaping @Sendable (WaitReason) -> Void
     ) async throws -> (held: HeldLease, record: FailureRecord?) {
+        let hasWarned = Locked(false)
+        @Sendable func onWait(_ reason: WaitReason) {
+            // Warn once in each outage, although the text of the problem can change.
+            if !hasWarned.withLock({ exchange(&$0, with: !reason.hasHolder) }), !reason.hasHolder {
+                logger?.warning("the lease \(self.lease) waits for the cluster: \(reason)")
+            }
+            reportWait(reason)
+        }
         let record = try await FailureRecord(of: self.lease, for: self.contender, client: self.client, onWait: onWait)
         if let time = record?.penalty.end.timeLeft, time > .zero {
             logger?.notice(

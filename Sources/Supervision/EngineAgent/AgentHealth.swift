@@ -88,7 +88,9 @@ extension EngineRunner {
         }
         if let survivor {
             health.cause = survivor
-        } else if let name = missing ?? (installed.first { $0.state == .backingOff && $0.isFailing } ?? failing)?.name {
+        } else if let name = missing ?? (installed.first { $0.state == .backingOff && $0.isFailing } ?? failing)?.name
+            ?? self.blockedStandby
+        {
             let cause = try? self.why(name).rootCauses.first
             let isStopped = runsStack && cause?.state == .parked && cause?.lastError == nil
             health.cause = "\(cause?.name ?? name): \(isStopped ? "stopped " : "")\(cause?.reason ?? "not installed")"

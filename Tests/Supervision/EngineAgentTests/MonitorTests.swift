@@ -48,6 +48,26 @@ func healthyStandby() async throws {
     }
 }
 
+@Test("the health names a tenant whose lease waits for the cluster")
+func blockedTenant() async throws {
+    struct Standby: StandbyWorker {
+        let beginsAsStandby = true
+
+        func run(_ context: WorkerContext) async {
+            context.waits(for: "the lease: no controller has answered")
+            await context.stop.wait()
+        }
+    }
+    try await withEngine([.job("shared") {}]) { engine in
+        try await engine.install(Graph(prefix: "north") { Manifold("leader") { Standby() } })
+        try await until(engine) {
+            $0["north/leader"]?.reason?.contains("controller") == true && $0["shared"]?.state == .ready
+        }
+        let health = await engine.runner.health(engine.report(), essential: nil)
+        #expect(health.isReady && health.text.contains("north/leader: ") && health.text.hasSuffix("has answered"))
+    }
+}
+
 @Test("a worker that has ended makes the agent unhealthy, but a finished job does not")
 func endedWorker() async throws {
     try await withEngine(

@@ -61,6 +61,11 @@ extension EngineRunner {
         self.machine.survivors.map { (self.machine.nodes[$0].name, $1.first ?? "") }.sorted { $0 < $1 }
     }
 
+    /// The first worker that waits for a lease for another reason than that it is held, such as an outage.
+    package var blockedStandby: String? {
+        self.machine.nodes.lazy.filter { $0.isStandby && !$0.isOff && $0.isRunning }.map(\.name).min()
+    }
+
     /// The programs that a forced shutdown would kill.
     package var runningPrograms: [String] {
         self.machine.nodes.filter {

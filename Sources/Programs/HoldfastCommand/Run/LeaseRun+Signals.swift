@@ -16,8 +16,8 @@ extension LeaseRun {
         /// The command runs, and signals are passed on to it. `isStopping` is true once a signal has asked `lease run`
         /// to end.
         case running(isStopping: Bool)
-        /// A process of the command has survived SIGKILL, so `lease run` keeps its leases. A second request to end makes
-        /// it exit without releasing them.
+        /// A process of the command has survived SIGKILL, so `lease run` keeps its leases. A second request to end
+        /// makes it exit without releasing them.
         case blocked(isStopping: Bool)
     }
 
