@@ -228,7 +228,7 @@ test-python: build-tests
 	cd Clients/python && export $(WITH_PYTHON) && ruff format --no-cache --check && ruff check --no-cache \
 		&& mypy --strict --cache-dir /dev/null holdfast && ls tests/test_*.py | xargs -n 1 -P 3 pytest -q -rfEs -p no:cacheprovider
 
-# A part of the table of `make faults`. The commit chooses the columns.
+# A part of the table of `make faults`. Three columns always run, and the commit chooses the others.
 test-holders: build-tests
 	@Clients/python/tests/install
 	HOLDFAST_PROGRAMS=.build/debug $(WITH_PYTHON) Tests/Faults/holders --sample 3 --jobs 1

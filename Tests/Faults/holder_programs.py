@@ -39,6 +39,12 @@ def compute():
     while True: pass
 
 
+def leak_threads():
+    """Uses up the limit of processes while the file `leak` exists."""
+    with contextlib.suppress(RuntimeError):
+        while os.path.exists("leak") and threading.active_count() < 500: threading.Thread(target=time.sleep, args=[999], daemon=True).start()
+
+
 def service():
     """The program that a supervisor runs under a lease. If it computes, it has workers that ignore SIGTERM or leave its process group."""
     with open("pid", "w") as file: print(os.getpid(), file=file)
@@ -49,7 +55,9 @@ def service():
             if os.fork() == 0:
                 if number % 10 == 0: os.setpgid(0, 0)
                 break
-    while step(LEASES[0], os.environ["HOLDFAST_TOKEN"], lambda: True): pause()
+    while step(LEASES[0], os.environ["HOLDFAST_TOKEN"], lambda: True):
+        leak_threads()
+        pause()
 
 
 def slow():
@@ -59,6 +67,7 @@ def slow():
     signal.signal(signal.SIGTERM, lambda *_: ends.append(now() + 2))
     while (start := now()) < min(ends):
         os.write(STEPS, f"{LEASES[0]} {os.environ['HOLDFAST_TOKEN']} {start}\n".encode())
+        leak_threads()
         time.sleep(PAUSE)
 
 

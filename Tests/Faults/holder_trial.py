@@ -174,11 +174,17 @@ class Trial:
             if not unless(contender.row) and (len(tenures) != contender.count or min(each.last for each in tenures) < now() - 3):
                 self.violations[contender.row].append("the holder has lost a lease needlessly")
 
+    def messages(self, contender, text):
+        log = self.folder / "cluster.log" if contender.row.is_plugin else contender.folder.with_suffix(".log")
+        return [line for line in log.read_text(errors="replace").splitlines() if text in line]
+
+    def expect_message(self, text):
+        for contender in self.contenders["a"]:
+            if not self.messages(contender, text): self.violations[contender.row].append(f"a has not logged: {text}")
+
     def expect_no_message(self, text):
         for contender in self.contenders["a"] + self.contenders["b"]:
-            log = self.folder / "cluster.log" if contender.row.is_plugin else contender.folder.with_suffix(".log")
-            lines = [line for line in log.read_text(errors="replace").splitlines() if text in line]
-            if lines: self.violations[contender.row].append(f"{contender.side} has logged: {lines[0]}")
+            if lines := self.messages(contender, text): self.violations[contender.row].append(f"{contender.side} has logged: {lines[0]}")
 
     def measure_resources(self):
         for contender in self.contenders["a"] + self.contenders["b"]:
