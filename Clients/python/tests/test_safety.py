@@ -141,12 +141,32 @@ def test_a_sleeping_task_is_cancelled_before_it_wakes_after_a_long_pause(client,
                 asyncio.get_running_loop().call_soon(os.kill, os.getpid(), signal.SIGSTOP)
                 await asyncio.sleep(0.5)
                 print("worked")
-        asyncio.run(run())
+        try:
+            asyncio.run(run())
+        except holdfast.LeaseLostError:
+            print("lost")
         """)
     assert process.stdout.readline() == "held\n"
     with client.lease("paused"):
         process.send_signal(signal.SIGCONT)
-        assert process.stdout.read() == ""
+        assert process.stdout.read() == "lost\n"
+
+
+def test_the_safe_time_allows_for_the_speed_of_clocks(client, name):
+    with client.lease(name, duration=1000) as lease:
+        assert 900 < lease.remaining <= 1000 * 0.99 - 0.25
+
+
+def test_the_time_of_a_suspension_counts(python):
+    process = python("""
+        import holdfast, os, time
+        read = time.clock_gettime
+        with holdfast.Client().lease("suspended", duration=3600) as lease:
+            time.clock_gettime = lambda clock: read(clock) + 7200 * (clock == time.CLOCK_BOOTTIME)
+            print(lease.is_safe)
+            os._exit(0)
+        """)
+    assert process.stdout.read() == "False\n"
 
 
 @pytest.mark.parametrize("index", range(3))

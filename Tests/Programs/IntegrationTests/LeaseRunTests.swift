@@ -113,10 +113,12 @@ import Testing
     )
     func otherUser() async throws {
         try await Shell.with { shell throws in
-            // Drop the capability CAP_KILL and run the command as another user. Then even root cannot kill the command.
-            let command = "sh -c 'echo $$ >other; exec setpriv --reuid 65534 sleep 300'"
+            // Without capabilities, even root cannot kill a program that belongs to another user and has the
+            // set-user-ID bit.
+            try await shell.expect("install -o 65534 -m 4755 /usr/bin/setpriv become; chmod 711 .")
+            let command = "sh -c 'echo $$ >other; exec ./become --reuid 65534 sleep 300'"
             let run = try shell.start(
-                "exec setpriv --bounding-set -kill --inh-caps -kill \(self.run) second --for 8s -- \(command)"
+                "exec setpriv --bounding-set -kill,-setuid \(self.run) second --for 8s -- \(command)"
             )
             let other = try await shell.process("other")
             try await shell.waitForOutput("cannot send signals to")
@@ -490,7 +492,7 @@ import Testing
                 \(self.run) --probe 'if [ -e sick ]; then \(failure); else echo $HOLDFAST_LEASE >>probed; fi' --stop-timeout 1s -- \(self.daemon) &
                 await '[ -s daemon -a "$(grep -c db probed)" -ge 2 ]'
                 touch sick
-                wait $! || [ $? = 69 ]
+                fails 69 wait $!
                 grep 'liveness probe fails.*unhealthy' status
                 await '! kill -0 $(cat daemon probe)'
                 holdfast lease check db | grep free
@@ -510,7 +512,7 @@ import Testing
                 \(self.run) --slots 2 --probe 'echo $HOLDFAST_SLOT >>probed; [ ! -e sick-$HOLDFAST_SLOT ]' -- work main &
                 await '[ "$(grep -c "[12]" probed)" -ge 2 ]'
                 touch sick-$(head -1 probed)
-                wait $! || [ $? = 69 ]
+                fails 69 wait $!
                 grep unhealthy status
                 holdfast lease claim db --slots 2 --holder c --for 1h
                 fails 3 holdfast lease claim db --slots 2 --holder d --for 1h

@@ -258,6 +258,48 @@ private final class FakePermit: Permit {
         }
     }
 
+    @Test("a program does not start if its deadline has already passed")
+    func lateStart() async throws {
+        self.permit.state.setter.update { $0.deadlines.stop = .zero }
+        // An attempt to start this program would fail with another error.
+        let program = self.permit.held(by: Program("true", user: "missing-user"))
+        let error = await #expect(throws: ProgramError.self) { try await program.run() }
+        #expect(error?.description == self.permit.endReason)
+    }
+
+    @Test("the permit is kept and the engine stays while a covered process cannot be killed", arguments: [false, true])
+    func survivor(isForced: Bool) async throws {
+        let (clock, permits) = (ManualClock(), Locked<Permits?>(nil))
+        let engine = try await Engine(clock: clock) {
+            self.holding
+            Manifold.computed(self.middle, needs: self.holder) { _ in
+                Permits.current.programBegins()
+                Permits.current.programSurvives("it cannot be killed")
+                permits.withLock { $0 = .current }
+            }
+        }
+        let run = Task { try await engine.run() }
+        try await engine.ready([self.middle.name])
+        engine.shutdown()
+        try await eventually("the holder's program has ended") { self.permit.deadlines.kill == .zero }
+        for _ in 0..<3 {
+            clock.advance(by: .seconds(60))
+            let report = await engine.report()
+            #expect(report.state == .stopping && report["holder"]?.reason == "it cannot be killed")
+        }
+        if isForced {
+            run.cancel()
+            try await eventually("the engine ends") {
+                clock.advance(by: .seconds(1))
+                return await engine.state == .stopped
+            }
+        }
+        #expect(self.permit.ended == nil)
+        permits.withLock { $0 }?.programEnded(survivor: "it cannot be killed")
+        #expect(try await eventually { self.permit.ended } == FakePermit.End())
+        #expect(await ((try? run.value) == nil) == isForced)
+    }
+
     @Test("a program that has outlived its worker ends before the permit")
     func strayProgram() async throws {
         let file = FileManager.default.temporaryDirectory.appending(path: UUID().uuidString).path

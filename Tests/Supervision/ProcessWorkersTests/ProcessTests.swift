@@ -93,6 +93,16 @@ import Testing
         }
     }
 
+    @Test("a guard that was suspended continues, and stops its program")
+    func suspendedGuard() async throws {
+        try await withEngine([self.shell("echo $PPID; exec sleep 999")], clock: ManualClock(), logger: self.logger) {
+            engine in
+            kill(try await self.printedID(), SIGSTOP)
+            try await engine.park("shell")
+            try await until(engine) { $0["shell"]?.state == .parked }
+        }
+    }
+
     @Test("a daemon that ignores the stop signal is killed after the declared time, and the error names the remedy")
     func daemon() async throws {
         try await withEngine(

@@ -1,0 +1,102 @@
+import Foundation
+import HoldfastClient
+import HoldfastTestSupport
+import Testing
+
+/// Tests the last step from a lease to a kill, in both supervisors.
+@Suite(.serialized, .timeLimit(.minutes(5))) struct GuardTests {
+    /// The commands that run `work main` under the lease `db`, with a stop timeout of 1 s.
+    private static let supervisors = [
+        "exec $VIA holdfast lease run db --for 1h --stop-timeout 1s -- work main",
+        """
+        echo 'db: {command: work main, lease: db, lease-duration: 1h, stop-timeout: 1s}' >holdfast.yaml
+        exec $VIA holdfast-agent --socket agent.socket
+        """,
+    ]
+
+    @Test(
+        "a supervisor that could not kill a program of another user does not claim the lease",
+        .enabled(if: getuid() == 0, "needs root"),
+        arguments: Self.supervisors
+    )
+    func missingCapability(supervisor: String) async throws {
+        try await Shell.with { shell throws in
+            try shell.start("VIA='setpriv --bounding-set -kill --inh-caps -kill'\n\(supervisor)")
+            try await eventually { shell.text("output").contains("CAP_KILL") || !shell.text("main").isEmpty }
+            #expect(shell.text("main").isEmpty)
+            #expect(try await shell.client.history("db").isEmpty)
+        }
+    }
+
+    @Test(
+        "a supervisor keeps the lease and stays while a process survives SIGKILL, until a second signal",
+        .enabled(if: getuid() == 0, "needs root"),
+        arguments: Self.supervisors,
+        [false, true]
+    )
+    func survivor(supervisor: String, isInterrupted: Bool) async throws {
+        try await Shell.with { shell throws in
+            let process = try shell.start(supervisor)
+            let main = try await shell.process("main")
+            let tracer = try shell.start("exec python3 -B \(Self.faults)/unkillable.py \(main)")
+            try await shell.waitForOutput("is traced")
+            kill(process.processIdentifier, SIGTERM)
+            try await shell.waitForOutput("(\(main)) cannot be killed, so the lease is kept")
+            #expect(process.isRunning)
+            if isInterrupted {
+                kill(process.processIdentifier, SIGTERM)
+                #expect(try await process.status() == 1)
+            }
+            #expect(try await shell.holder() != nil)
+            kill(tracer.processIdentifier, SIGKILL)
+            guard !isInterrupted else { return }
+            _ = try await process.status()
+            #expect(try await shell.holder() == nil)
+        }
+    }
+
+    @Test("a guard counts the time in which the machine was suspended", arguments: Self.supervisors)
+    func suspension(supervisor: String) async throws {
+        try await Shell.with { shell throws in
+            try await shell.expect("\(Self.compiler) -shared -fPIC -o clock.so \(Self.faults)/suspension.c")
+            let process = try shell.start(
+                "VIA=\"env LD_PRELOAD=$PWD/clock.so SUSPENDED=$PWD/suspended\"\n\(supervisor)"
+            )
+            let main = try await shell.process("main")
+            // Only the guard may notice the suspension.
+            kill(process.processIdentifier, SIGSTOP)
+            try await shell.expect("touch suspended")
+            try await eventually("the guard kills the program") { kill(main, 0) != 0 }
+        }
+    }
+
+    @Test("the guard of lease run continues after it was suspended")
+    func suspendedGuard() async throws {
+        try await Shell.with { shell throws in
+            let run = try shell.start(
+                "exec holdfast lease run db --for 1h -- sh -c 'echo $PPID >guard; exec work main'"
+            )
+            try await shell.process("main")
+            kill(try await shell.process("guard"), SIGSTOP)
+            try shell.remove("main")
+            #expect(try await run.status() == 0)
+        }
+    }
+
+    @Test("a lease in a session that may still be in use is not released before its safe time has ended")
+    func expiryInSession() async throws {
+        try await TestCluster.withClient(size: 1) { client, _ in
+            try await client.withSession(holder: "a", for: .seconds(10)) { session in
+                let held = try await Election("db", session: session).beginTenure { _ in }.held
+                let safeUntil = held.safeUntil
+                held.letExpire()
+                try await eventually { try await client.check("db").holder == nil }
+                #expect(.now >= safeUntil)
+            }
+        }
+    }
+
+    private static let faults = URL(filePath: #filePath + "/../../../Faults").standardized.path
+    /// The C compiler that comes with Swift.
+    private static let compiler = "PATH='\(ProcessInfo.processInfo.environment["PATH"] ?? "")' clang"
+}
