@@ -36,12 +36,17 @@ static void take_over(const char *variable) {
 /* The static program replaces this function, because it is also the command `holdfast`. */
 __attribute__((weak)) _Bool holdfast_is_agent(void) { return 1; }
 
+static _Bool began_as_process_1;
+
+_Bool holdfast_began_as_process_1(void) { return began_as_process_1; }
+
 /* Process 1 forks the agent before there are threads. If the agent reaped orphans itself, it would also take the exit statuses of the
    children that its workers wait for. */
 __attribute__((constructor)) static void before_main(void) {
     struct sigaction hangup;
     ignored_hangups = sigaction(SIGHUP, NULL, &hangup) == 0 && hangup.sa_handler == SIG_IGN;
-    if (getpid() != 1 || !holdfast_is_agent()) return;
+    began_as_process_1 = getpid() == 1;
+    if (!began_as_process_1 || !holdfast_is_agent()) return;
     /* With PrivatePIDs=yes, systemd accepts messages only from process 1. Guards still reap the orphans of external programs. */
     if (getenv("SYSTEMD_EXEC_PID") && getenv("NOTIFY_SOCKET")) return;
     sigset_t all, previous;

@@ -4,6 +4,7 @@ import DependencyEngine
 import FoundationEssentials
 import Glibc
 import HoldfastAgentCommands
+import HoldfastCAgent
 import HoldfastCommandLineSupport
 import HoldfastUtilities
 import Logging
@@ -227,6 +228,7 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
         }
         var configuration = Program.engineConfiguration
         configuration.speaksOfPrograms = Program.runsStack
+        configuration.endsContainer = holdfast_began_as_process_1()
         let engine = Engine(configuration: configuration, logger: logger, metrics: metrics)
         return try await ConfiguredEngine(
             engine,

@@ -47,6 +47,7 @@ final class GuardedProcess: Sendable {
 
     let state: Watched<State>
     let permits: Permits
+    private let covered: CoveredProgram
     private let executable: String
     private let requests: MessageSocket
     private let log: ProgramLog
@@ -73,9 +74,9 @@ final class GuardedProcess: Sendable {
         if !permits.all.isEmpty, let problem = ProcessTree.missingCapability {
             throw ProgramError(description: problem)
         }
-        permits.programBegins()
+        let covered = CoveredProgram(under: permits)
         var hasGuard = false
-        defer { if !hasGuard { permits.programEnded() } }
+        defer { if !hasGuard { covered.ended() } }
         let log = try ProgramLog(
             level: logLevel,
             linesPerSecond: program.logLinesPerSecond,
@@ -112,20 +113,20 @@ final class GuardedProcess: Sendable {
         (self.state, self.executable, self.permits, self.requests, self.log) = (
             state, program.name, permits, requests, log
         )
+        self.covered = covered
         self.supervision = Task(executorPreference: Engine.threads) { [logger = Logger.current] in
-            let survivor = Locked<String?>(nil)
             async let logging: Void = log.write(logged, of: Self.firstProcess(in: state) ?? 0)
             async let _: Void = ProgramDeadlines.follow(permits.all.map { $0.changes() }) {
                 if let deadlines = permits.deadlines { requests.send(GuardRequest.event(.deadlines(deadlines))) }
             }
             await reports.forEachLine(splittingAt: .max) { line in
                 guard let report = try? JSONDecoder().decode(GuardReport.self, from: Data(line)) else { return }
-                if case .late = report { log.enter(.stopping) }
-                if let warning = report.warning(hasLease: !permits.all.isEmpty) { logger.warning("\(warning)") }
-                if case .survivor = report, let problem = report.warning(hasLease: true) {
-                    survivor.withLock { $0 = problem }
-                    permits.programSurvives(problem)
+                if case .late = report {
+                    log.enter(.stopping)
+                    covered.isEnding()
                 }
+                if let warning = report.warning(hasLease: !permits.all.isEmpty) { logger.warning("\(warning)") }
+                if case .survivor = report { covered.isEnding(survivor: report.warning(hasLease: true)) }
                 setter.update { $0.apply(report, now: .sinceBoot()) }
             }
             if state.current.outcome == nil {
@@ -141,7 +142,7 @@ final class GuardedProcess: Sendable {
                     )
                 }
             }
-            permits.programEnded(survivor: survivor.withLock { $0 })
+            covered.ended()
             // Do not wait long for the end of the output, because an unrelated process may have received the pipe and
             // keep it open.
             for stream in streams.values { stream.closeSoon() }
@@ -231,6 +232,7 @@ final class GuardedProcess: Sendable {
     /// Sends the program's stop signal. Kills all its processes if they still run after the time allowed for stopping.
     func requestStop() {
         self.log.enter(.stopping)
+        self.covered.isEnding()
         self.requests.send(GuardRequest.event(.stop))
     }
 
@@ -241,7 +243,10 @@ final class GuardedProcess: Sendable {
     }
 
     /// Kills all processes of the program.
-    func kill() { shutdown(self.requests.descriptor, Int32(SHUT_WR)) }
+    func kill() {
+        self.covered.isEnding()
+        shutdown(self.requests.descriptor, Int32(SHUT_WR))
+    }
 
     func error(_ status: Int32) -> ProgramError {
         let signal = (129..<160).contains(status) ? " (\(String(cString: strsignal(status - 128))))" : ""

@@ -10,8 +10,8 @@ import Logging
 /// If the program is a job, the worker becomes ready when the program has succeeded and its permit is released.
 struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
     /// The guard process kills a program that has not stopped in time. The engine waits this much longer than the guard
-    /// does, so that it receives the guard's report, also if that is about a process that cannot be killed.
-    private static let killTime = StopRules.survivalTime + .seconds(2)
+    /// does, so that it receives the guard's report.
+    private static let killTime = Duration.seconds(2)
 
     private var program: Program
     private let stopTime: Duration

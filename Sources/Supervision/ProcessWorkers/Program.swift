@@ -219,7 +219,7 @@ public struct Program: Sendable {
                 logger.info("waiting for \(what)")
             }
         )
-        let coverage = Coverage(permit, holder: .current)
+        let coverage = Coverage(permit)
         let result: Result<[UInt8], any Error>
         do {
             result = .success(

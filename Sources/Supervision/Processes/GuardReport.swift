@@ -42,7 +42,7 @@ package enum GuardReport: Codable, Sendable {
         case .survivor(let process):
             "\(process) cannot be killed"
                 + (hasLease
-                    ? ", so the lease is kept: end this process or power off the host, and only then run 'holdfast lease revoke'"
+                    ? ", so the lease is not released: end this process or power off the host, and only then run 'holdfast lease revoke'"
                     : "")
         case .started, .notification, .late, .ended: nil
         }

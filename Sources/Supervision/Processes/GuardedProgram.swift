@@ -230,9 +230,7 @@ package struct GuardedProgram {
     /// Tells the supervisor if SIGKILL has had no effect, whether it was refused or the process cannot react to it.
     private mutating func reportSurvivor() {
         guard !self.hasSurvivor, self.rules.isKillOverdue(now: .sinceBoot()), self.canReport else { return }
-        // A zombie survives too if one of its threads cannot end.
-        let processes = Array(ProcessTree())
-        guard let process = processes.first(where: { !$0.isZombie && !$0.isGuard }) ?? processes.first else { return }
+        guard let process = ProcessTree.survivor() else { return }
         self.hasSurvivor = true
         self.supervisor.send(GuardReport.survivor(process: process.description))
     }

@@ -204,10 +204,23 @@ package struct ProcessTree: Sequence, IteratorProtocol {
         return hasFound
     }
 
-    /// Kills all descendants, and blocks until they have ended.
-    package static func killAll(except excluded: Set<pid_t>) {
+    /// Returns a descendant that is still there after SIGKILL. Guards of `lease run` are left out, because they get
+    /// time to revoke their leases.
+    static func survivor(except excluded: Set<pid_t> = []) -> Descendant? {
+        let processes = ProcessTree(except: excluded).filter { $0.name != Self.leaseGuard }
+        // A zombie survives too if one of its threads cannot end.
+        return processes.first { !$0.isZombie } ?? processes.first
+    }
+
+    /// Kills all descendants, and blocks until they have ended. Reports the first one that survives SIGKILL.
+    package static func killAll(except excluded: Set<pid_t>, onReport: (GuardReport) -> Void) {
         var pause: UInt32 = 1_000
+        var reportTime: Uptime? = .sinceBoot() + StopRules.survivalTime
         while Self.kill(except: excluded) {
+            if let time = reportTime, .sinceBoot() >= time, let process = Self.survivor(except: excluded) {
+                reportTime = nil
+                onReport(.survivor(process: process.description))
+            }
             usleep(pause)
             pause = Swift.min(2 * pause, 500_000)
             while waitpid(-1, nil, WNOHANG) > 0 {}

@@ -53,7 +53,7 @@ package struct StopRules {
     }
 
     /// A process that still runs this long after SIGKILL cannot be killed, for example because it waits for a disk.
-    package static let survivalTime = Duration.seconds(2)
+    static let survivalTime = Duration.seconds(2)
     /// A search for shells ends after this many processes, so that it does not delay the stop of a large program.
     static let longestSearch = 64
     /// After the program's first process has ended, its other processes, such as `tee`, get this much time to end
@@ -113,6 +113,10 @@ package struct StopRules {
         case .kill: self.beginKill(.request, now: now)
         }
         if self.isInterrupted, self.firstEndedAt != nil { self.beginStop(within: self.options.timeLimit, now: now) }
+        // Without a limit, such a stop would never end, because nothing asks the remaining processes to stop.
+        if self.isStopping, self.firstEndedAt != nil, self.options.signalTo == .first, self.stopTimeEnd == nil {
+            self.stopTimeEnd = now + ServiceOptions.defaultStopTimeout
+        }
     }
 
     /// Applies the deadlines and time limits that have passed. Call this after each event, and when `pause(now:)` has

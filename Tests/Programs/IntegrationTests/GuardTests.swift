@@ -36,22 +36,49 @@ import Testing
     )
     func survivor(supervisor: String, isInterrupted: Bool) async throws {
         try await Shell.with { shell throws in
-            let process = try shell.start(supervisor)
+            // `Process` would notice the end only when the guard has ended too.
+            try shell.start("(\(supervisor)) & echo $! >supervisor; wait $!; echo $? >status")
+            let process = try await shell.process("supervisor")
             let main = try await shell.process("main")
             let tracer = try shell.start("exec python3 -B \(Self.faults)/unkillable.py \(main)")
             try await shell.waitForOutput("is traced")
-            kill(process.processIdentifier, SIGTERM)
-            try await shell.waitForOutput("(\(main)) cannot be killed, so the lease is kept")
-            #expect(process.isRunning)
+            kill(process, SIGTERM)
+            try await shell.waitForOutput("(\(main)) cannot be killed, so the lease is not released")
+            #expect(shell.text("status").isEmpty)
             if isInterrupted {
-                kill(process.processIdentifier, SIGTERM)
-                #expect(try await process.status() == 1)
+                kill(process, SIGTERM)
+                try await eventually("the supervisor exits with 1") { shell.text("status") == "1\n" }
             }
             #expect(try await shell.holder() != nil)
             kill(tracer.processIdentifier, SIGKILL)
             guard !isInterrupted else { return }
-            _ = try await process.status()
+            try await eventually("the supervisor exits") { !shell.text("status").isEmpty }
             #expect(try await shell.holder() == nil)
+        }
+    }
+
+    @Test(
+        "as process 1, a supervisor exits without releasing the lease if a process survives SIGKILL",
+        .enabled("needs root and namespaces") { await canCreateNamespaces() },
+        arguments: Self.supervisors
+    )
+    func survivorInContainer(supervisor: String) async throws {
+        try await Shell.with { shell throws in
+            try await shell.expect(
+                """
+                (VIA='unshare --pid --mount-proc --fork'; \(supervisor)) &
+                container=$!
+                await '[ -s main ]'
+                first=$(pgrep --parent $container)
+                python3 -B \(Self.faults)/unkillable.py $(pgrep --oldest --ns $first --nslist pid --exact work) >traced &
+                trap "kill $! $container" EXIT
+                await '[ -s traced ]'
+                kill $first
+                # Process 1 has begun to exit. It waits for the traced process, and has closed its files.
+                await '[ -z "$(ls /proc/$first/fd)" ]'
+                holdfast lease check db | grep held
+                """
+            )
         }
     }
 

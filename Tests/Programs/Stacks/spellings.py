@@ -33,7 +33,7 @@ FILES = {
     # bash continues after SIGINT and SIGQUIT, so the next command needs the signal too.
     "continuing": "./server\nexec sleep 999\n",
     "ending": "trap 'kill $!' TERM\n./server &\nwait\n", "killing": "trap 'kill 0' EXIT\n./server &\nwait\n",
-    "keeping": "trap 'rm -r data' EXIT INT QUIT TERM\n" + PLAIN,
+    "keeping": "trap 'rm -rf data' EXIT INT QUIT TERM\n" + PLAIN,
     "package.json": json.dumps({"scripts": {"start": "./server", "script": "./plain", "nested": "npm run start"}}),
     "pnpm-workspace.yaml": "packages: [a, b]",
     "a/package.json": json.dumps({"name": "a", "scripts": {"start": "cd .. && ./server; exit"}}),

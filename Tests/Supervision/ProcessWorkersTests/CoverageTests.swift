@@ -269,19 +269,19 @@ private final class FakePermit: Permit {
 
     @Test("the permit is kept and the engine stays while a covered process cannot be killed", arguments: [false, true])
     func survivor(isForced: Bool) async throws {
-        let (clock, permits) = (ManualClock(), Locked<Permits?>(nil))
+        let (clock, program) = (ManualClock(), Locked<CoveredProgram?>(nil))
         let engine = try await Engine(clock: clock) {
             self.holding
             Manifold.computed(self.middle, needs: self.holder) { _ in
-                Permits.current.programBegins()
-                Permits.current.programSurvives("it cannot be killed")
-                permits.withLock { $0 = .current }
+                program.withLock { $0 = CoveredProgram(under: .current) }
             }
         }
         let run = Task { try await engine.run() }
         try await engine.ready([self.middle.name])
         engine.shutdown()
         try await eventually("the holder's program has ended") { self.permit.deadlines.kill == .zero }
+        program.withLock { $0 }?.isEnding(survivor: "it cannot be killed")
+        try await until(engine) { $0["holder"]?.reason == "it cannot be killed" }
         for _ in 0..<3 {
             clock.advance(by: .seconds(60))
             let report = await engine.report()
@@ -295,9 +295,9 @@ private final class FakePermit: Permit {
             }
         }
         #expect(self.permit.ended == nil)
-        permits.withLock { $0 }?.programEnded(survivor: "it cannot be killed")
+        program.withLock { $0 }?.ended()
         #expect(try await eventually { self.permit.ended } == FakePermit.End())
-        #expect(await ((try? run.value) == nil) == isForced)
+        await #expect(throws: EngineError.self) { try await run.value }
     }
 
     @Test("a program that has outlived its worker ends before the permit")

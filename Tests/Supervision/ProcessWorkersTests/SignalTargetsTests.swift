@@ -91,6 +91,13 @@ import Testing
         #expect(result.signals == [0: [1], second: [2]])
     }
 
+    @Test("if only the first process gets the signal, its orphans are killed even without a stop timeout")
+    func orphansWithoutSignal() {
+        let before = [self.process(1, shell: self.bash()), self.process(2, below: 1)]
+        let (signals, rules) = self.stop(before, then: [self.process(2)], to: .first, within: nil)
+        #expect(signals == [0: [1]] && rules.kill?.cause == .stopTime)
+    }
+
     @Test("after a trap for EXIT, only a background job waits for the signal", arguments: [false, true])
     func exitTrap(isJob: Bool) {
         var server = self.process(2, below: 1)

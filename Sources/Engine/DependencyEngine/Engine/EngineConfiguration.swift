@@ -12,8 +12,8 @@ public struct EngineConfiguration: Sendable, Hashable {
     /// Whether the log and the reports use the word "program" instead of "engine" and "worker". This is for agents such
     /// as `holdfast-agent`, whose users only run external programs.
     package var speaksOfPrograms = false
-    /// Whether this is process 1 of a container, whose exit makes the kernel kill all other processes.
-    var isProcessOne = hasProcessIDOne
+    /// Whether the exit of this process ends its container, so that the kernel kills all other processes.
+    package var endsContainer = hasProcessIDOne
 
     /// Creates a configuration.
     public init(

@@ -115,7 +115,7 @@ extension EngineMachine {
 
     /// Explains why a manifold is not ready, and mentions its abandoned workers. Nil if there is nothing to report.
     func reason(_ id: ManifoldID, now: Duration) -> String? {
-        let reason = self.survivors[id]?.first ?? self.reasonForState(id, now: now)
+        let reason = self.survivor(of: id) ?? self.reasonForState(id, now: now)
         let count = self.nodes[id].abandonedCount
         guard count > 0 else { return reason }
         return "\(reason ?? "running"); "

@@ -223,19 +223,23 @@ extension EngineMachine {
         self.setStateTimer(id, after: self.nodes[id].stopDeadlines.cancelled)
     }
 
-    /// Whether the engine must keep waiting for a lease's holder, because a process under that lease cannot be killed.
-    /// If the engine ended, the lease would expire while the process still runs.
-    func waitsForSurvivors(_ id: ManifoldID) -> Bool {
-        guard self.survivors[id] != nil else { return false }
-        return self.state == .running || self.fatalErrors.isEmpty && !self.configuration.isProcessOne
+    /// Whether a worker must not be abandoned, because a program under a lease has not ended yet. If the engine ended,
+    /// the lease would expire while the program still runs.
+    func waitsForPrograms(_ id: ManifoldID) -> Bool {
+        guard self.endingPrograms[id] != nil else { return false }
+        return self.state == .running || self.fatalErrors.isEmpty && !self.configuration.endsContainer
     }
 
-    mutating func survivorEnded(_ id: ManifoldID, _ problem: String) {
-        let others = self.survivors[id]?.filter { $0 != problem } ?? []
-        self.survivors[id] = others.isEmpty ? nil : others
-        // The holder needs time to release its lease.
-        guard self.nodes[id].isStopRequested else { return }
-        self.setStateTimer(id, after: max(self.nodes[id].stopDeadlines.graceful, Permits.longestEnd))
+    /// Describes a process that has survived SIGKILL, and for which this worker waits.
+    func survivor(of id: ManifoldID) -> String? { self.endingPrograms[id]?.values.compactMap(\.self).min() }
+
+    mutating func programEnded(_ program: ObjectIdentifier, of id: ManifoldID) {
+        guard self.endingPrograms[id]?.removeValue(forKey: program) != nil, self.endingPrograms[id]?.isEmpty == true
+        else { return }
+        self.endingPrograms[id] = nil
+        // The worker needs time to release its lease.
+        guard case .stopping(_, let stop) = self.nodes[id].state, stop.progress == .cancelled else { return }
+        self.setStateTimer(id, after: max(self.nodes[id].stopDeadlines.cancelled, Permits.longestEnd))
     }
 
     /// Stops waiting for a worker or start function that does not end, and continues as if it had ended.
@@ -319,7 +323,7 @@ extension EngineMachine {
         let wasReady = self.nodes[id].isReady
         if self.nodes[id].isPublished { self.actions.append(.retract(id)) }
         self.endSettling(id)
-        self.survivors[id] = nil
+        self.endingPrograms[id] = nil
         // The value is gone, so its loans get no time to finish.
         self.cancelLoans(of: id)
         self.setDown(id, self.nodes[id].hold)

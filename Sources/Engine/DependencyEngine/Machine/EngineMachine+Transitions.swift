@@ -59,7 +59,6 @@ extension EngineMachine {
             self.setStateTimer(id, after: self.extraTime(id))
         case (.stopping(_, let stop), .timeout) where stop.progress == .requested && self.extraTime(id) > .zero:
             self.setStateTimer(id, after: self.extraTime(id))
-        case (.stopping, .timeout) where self.waitsForSurvivors(id): self.setStateTimer(id, after: .seconds(1))
 
         // Transitions to `running`, or to the next phase of `running`.
         case (.down, .timeout): self.endBackoff(id)
@@ -96,6 +95,7 @@ extension EngineMachine {
         case (.running, .worker(.failed(let failure))): self.endedByItself(id, failure)
         case (.stopping(_, let stop), .worker(.ended)): self.endedAfterStop(id, stop, nil)
         case (.stopping(_, let stop), .worker(.failed(let failure))): self.endedAfterStop(id, stop, failure)
+        case (.stopping, .timeout) where self.waitsForPrograms(id): self.setStateTimer(id, after: .seconds(1))
         case (.stopping, .timeout): self.abandon(id)
 
         // An operator's request changes whether the manifold may start. `bounce` and `park` also move a running
@@ -112,8 +112,9 @@ extension EngineMachine {
             self.awaitInput(name, of: id)
         case (.stopping, .worker(.lostPermitOfLoans)): self.cancelLoans(of: id)
         case (.running, .worker(.holdsPermit)): self.beginTenure(of: id)
-        case (_, .worker(.hasSurvivor(let problem))): self.survivors[id, default: []].append(problem)
-        case (_, .worker(.survivorEnded(let problem))): self.survivorEnded(id, problem)
+        case (_, .worker(.programIsEnding(let program, let survivor))):
+            self.endingPrograms[id, default: [:]].updateValue(survivor, forKey: program)
+        case (_, .worker(.programEnded(let program))): self.programEnded(program, of: id)
         case (_, .worker(.finishedDraining)): self.stopWaitingForDrain(of: id)
         case (_, .worker(.needsTime(let time))): self.nodes[id].extendedUntil = self.now + time
         case (_, .worker(.warns(let problem))): self.report(.warning, id, reason: problem)

@@ -46,8 +46,9 @@ package struct EngineMachine: Sendable {
     var undecidedStops: [ManifoldID] = []
     var stopOrders = StopOrders()
     var stopGroups = StopGroups()
-    /// For each holder of a lease, the descriptions of the processes under that lease that have survived SIGKILL.
-    var survivors: [ManifoldID: [String]] = [:]
+    /// The programs under leases whose end each worker must await, each with the description of a process that has
+    /// survived SIGKILL, if there is one.
+    var endingPrograms: [ManifoldID: [ObjectIdentifier: String?]] = [:]
     /// The sum of `MachineNode.loanCount` over all nodes.
     var loanCount = 0
     var repeatedJobs = RepeatedJobs()

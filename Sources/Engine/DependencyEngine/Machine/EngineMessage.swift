@@ -51,10 +51,9 @@ package enum WorkerMessage: Sendable {
     /// Something is wrong with the worker, but it continues to run. The text continues a sentence that begins with the
     /// name of the manifold.
     indirect case warns(String)
-    /// A program under the worker's permit has a process that has survived SIGKILL. The text describes it.
-    indirect case hasSurvivor(String)
-    /// The program that `hasSurvivor` has reported with this text has ended.
-    indirect case survivorEnded(String)
+    /// A program under a permit is being stopped, and the worker runs it or holds that permit; see `CoveredProgram`.
+    indirect case programIsEnding(ObjectIdentifier, survivor: String?)
+    indirect case programEnded(ObjectIdentifier)
     /// The worker asks for this much time from now to become ready or to stop; see
     /// `WorkerContext.extendTimeLimit(by:)`.
     indirect case needsTime(Duration)

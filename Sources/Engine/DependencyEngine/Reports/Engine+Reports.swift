@@ -58,7 +58,10 @@ extension EngineRunner {
 
     /// The workers that keep a lease because a process cannot be killed, each with a description of that process.
     package var survivors: [(worker: String, problem: String)] {
-        self.machine.survivors.map { (self.machine.nodes[$0].name, $1.first ?? "") }.sorted { $0 < $1 }
+        self.machine.endingPrograms.keys.compactMap { id in
+            self.machine.survivor(of: id).map { (self.machine.nodes[id].name, $0) }
+        }
+        .sorted { $0 < $1 }
     }
 
     /// The first worker that waits for a lease for another reason than that it is held, such as an outage.

@@ -26,7 +26,7 @@ package final class Coverage: Sendable {
     let permit: any Permit
     private let state: Locked<State>
 
-    package init(_ permit: any Permit, holder: WorkerContext?) {
+    package init(_ permit: any Permit, holder: WorkerContext? = nil) {
         self.permit = permit
         self.state = Locked(State(holder: holder))
     }
@@ -49,7 +49,7 @@ package final class Coverage: Sendable {
 
     func countPrograms(_ difference: Int) { self.change { $0.programCount += difference } }
 
-    func tellHolder(_ message: WorkerMessage) { self.state.withLock { $0.holder }?.send(message) }
+    var holder: WorkerContext? { self.state.withLock { $0.holder } }
 
     /// Waits until each covered worker and loan has ended or was abandoned, even if the task is cancelled.
     func untilUsersHaveEnded() async { await self.wait { $0.users.isEmpty } }

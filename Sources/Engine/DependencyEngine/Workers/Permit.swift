@@ -39,7 +39,7 @@ package struct Permits: Sendable {
 
     @TaskLocal package static var current = Permits()
 
-    private var coverages: [Coverage] = []
+    fileprivate var coverages: [Coverage] = []
     /// The permit that the task's own worker or program holds.
     private var own: (any Permit)?
 
@@ -58,26 +58,6 @@ package struct Permits: Sendable {
         return LeaseEnvironment(own: self.own.map { [$0.lease] } ?? (all.count == 1 ? all : []), all: all).variables
     }
 
-    /// Records that a program is starting under these permits, so that none of them is given up while the program runs.
-    /// Call this before you first read `deadlines` for the program.
-    package func programBegins() { for coverage in self.coverages { coverage.countPrograms(1) } }
-
-    /// Reports that a process of a program has survived SIGKILL. The holders of the permits then count as unhealthy,
-    /// and the engine waits for them without a time limit.
-    package func programSurvives(_ problem: String) {
-        for coverage in self.coverages { coverage.tellHolder(.hasSurvivor(problem)) }
-    }
-
-    /// Call this once for each `programBegins`, when no process of the program is left.
-    ///
-    /// - Parameter survivor: the text that was passed to `programSurvives`, if any.
-    package func programEnded(survivor: String? = nil) {
-        for coverage in self.coverages {
-            if let survivor { coverage.tellHolder(.survivorEnded(survivor)) }
-            coverage.countPrograms(-1)
-        }
-    }
-
     package func adding(own coverage: Coverage) -> Permits {
         Permits(coverages: self.coverages + [coverage], own: coverage.permit)
     }
@@ -88,5 +68,43 @@ package struct Permits: Sendable {
     func adding(missing coverages: [Coverage]) -> Permits {
         let missing = coverages.filter { coverage in !self.coverages.contains { $0 === coverage } }
         return Permits(coverages: self.coverages + missing, own: self.own)
+    }
+}
+
+/// An external program under permits. None of them is given up until `ended` is called. Thread-safe.
+package final class CoveredProgram: Sendable {
+    private let coverages: [Coverage]
+    private let worker = WorkerContext.current
+    private let state = Locked((isEnding: false, hasEnded: false))
+
+    /// Create this value in the task that starts the program, before you first read `Permits.deadlines` for it.
+    package init(under permits: Permits) {
+        self.coverages = permits.coverages
+        for coverage in self.coverages { coverage.countPrograms(1) }
+    }
+
+    /// Reports that the program is being stopped or killed. From now on, the engine abandons neither the program's
+    /// worker nor the holders of its permits.
+    ///
+    /// - Parameter survivor: describes a process that has survived SIGKILL. It makes these workers unhealthy.
+    package func isEnding(survivor: String? = nil) {
+        self.state.withLock { state in
+            guard !state.hasEnded, !exchange(&state.isEnding, with: true) || survivor != nil else { return }
+            self.send(.programIsEnding(ObjectIdentifier(self), survivor: survivor))
+        }
+    }
+
+    /// Call this once, when no process of the program is left.
+    package func ended() {
+        self.state.withLock { state in
+            state.hasEnded = true
+            if state.isEnding { self.send(.programEnded(ObjectIdentifier(self))) }
+        }
+        for coverage in self.coverages { coverage.countPrograms(-1) }
+    }
+
+    private func send(_ message: WorkerMessage) {
+        guard !self.coverages.isEmpty else { return }
+        for worker in [self.worker] + self.coverages.map(\.holder) { worker?.send(message) }
     }
 }

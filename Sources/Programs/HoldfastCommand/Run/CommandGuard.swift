@@ -31,6 +31,8 @@ struct CommandGuard {
     private let job: Job
     /// The task that keeps extending the leases while the command has processes that the guard cannot kill.
     private var extensions: Task<Void, any Error>?
+    /// Runs `extensions`. Starting a task in Swift's pool would block the guard at the limit of processes.
+    private let thread = SerialThread(name: "extensions")
     private var hasReportedJobs = false
 
     static func main(socket descriptor: Int32) -> Never {
@@ -70,8 +72,8 @@ struct CommandGuard {
             self.extensions.take()?.cancel()
             return
         }
-        guard self.extensions == nil else { return }
-        self.extensions = Task.detached { [job] in
+        guard self.extensions == nil, self.thread.start() else { return }
+        self.extensions = Task.detached(executorPreference: self.thread) { [job] in
             while true {
                 // Ignore errors and try again later. For example, the call fails while the configuration file cannot be
                 // read.

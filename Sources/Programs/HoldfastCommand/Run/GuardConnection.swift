@@ -61,7 +61,7 @@ struct GuardConnection: Sendable {
                     }
                 }
                 self.afterGuard.async { [notifySocket] in
-                    ProcessTree.killAll(except: self.otherChildren)
+                    ProcessTree.killAll(except: self.otherChildren, onReport: onReport)
                     NotifySocket.remove(notifySocket)
                     continuation.resume(returning: nil)
                 }

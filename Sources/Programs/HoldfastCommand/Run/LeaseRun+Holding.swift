@@ -129,10 +129,12 @@ extension LeaseRun {
     private func warn(about report: GuardReport, _ status: RunStatus, _ stage: Locked<Stage>) {
         guard let warning = report.warning(hasLease: true) else { return }
         guard case .survivor = report else { return Notices.print("warning: \(warning)") }
-        self.report(RunStatus(state: .unhealthy, leases: status.leases, reason: warning))
+        stage.withLock { if case .running(let isStopping) = $0 { $0 = .blocked(isStopping: isStopping) } }
+        Notices.print(warning)
         // The end of process 1 makes the kernel kill all other processes of its container.
         if getpid() == 1 { self.exitWithoutRelease() }
-        stage.withLock { if case .running(let isStopping) = $0 { $0 = .blocked(isStopping: isStopping) } }
+        // The file may be on the disk that keeps the process from ending.
+        RunStatus(state: .unhealthy, leases: status.leases, reason: warning).writeInBackground(to: self.statusFile)
     }
 
     /// Warns if the command still runs a second after a lease was lost. This happens if one of its processes cannot be
