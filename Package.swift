@@ -447,7 +447,8 @@ let testTargets: [Target] = [
         in: "Supervision",
         [
             "HoldfastAPIMessages", "DependencyEngine", "DependencyEngineTesting", "EngineAgent",
-            "HoldfastProcesses", "ProcessWorkers", "HoldfastPrometheus", logging, nioHTTP1,
+            "HoldfastAgentCommands", "HoldfastProcesses", "ProcessWorkers", "HoldfastPrometheus", logging, nioHTTP1,
+            nioCore, nioPosix,
         ],
         exclude: ["hello", "shop"]
     ),

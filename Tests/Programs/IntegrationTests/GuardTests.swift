@@ -97,6 +97,22 @@ import Testing
         }
     }
 
+    @Test("only its own user can open an agent's socket, and status and the log name an outage of the cluster")
+    func outage() async throws {
+        try await Shell.with { shell throws in
+            try await shell.cluster.kill9(1)
+            try await shell.expect(
+                """
+                (umask 0; \(Self.supervisors[1])) 2>log &
+                trap "kill $!" EXIT
+                await "grep 'warning.*the lease db waits for the cluster' log"
+                await "holdfast-agent status --socket agent.socket | grep 'db: .*the lease db'"
+                [ $(stat -c %a agent.socket) = 600 ]
+                """
+            )
+        }
+    }
+
     @Test("the guard of lease run continues after it was suspended")
     func suspendedGuard() async throws {
         try await Shell.with { shell throws in
