@@ -34,6 +34,7 @@ import Testing
             ("a: x\nb: ! grep x", "in quotes"),
             ("a:\n  hand-over: true\n  command: x", #"requires a "priority""#),
             ("a: {command: x, lease: l}\nb: {command: x, lease: l, after: a}", "remove the key"),
+            ("b: {command: x, lease: l}\na: {command: x, lease: l, job: true}", "never run together"),
             ("a: {command: x, manual: true}\nb: {command: x, needs: a}", "both programs manual"),
             ("a:\n  depends_on: {b: {}}\n  command: x", #"use "needs""#), ("a:\n  restart: always", "job: true"),
             ("a: x\nservices: {web: {command: x}}", "at the top of the file"),
@@ -72,7 +73,7 @@ import Testing
         arguments: [
             "b: {command: x, lease: other}", "b: {command: x, lease: b, needs: m}\nc: {command: x, needs: [a, b]}",
             "b: {command: x, needs: a, after: m}", "b: {command: x, lease: l, manual: true}",
-            "b: {command: x, lease: l, job: true}",
+            "b: {command: x, lease: b, job: true}\nc: {command: x, lease: b, needs: b}",
             "b: {command: x, lease: s, slots: 2}\nc: {command: x, lease: s, slots: 2}",
             "b: {command: x, lease: b, job: true}\nc: {command: x, needs: [a, b]}\nd: {command: x, after: b}",
         ]

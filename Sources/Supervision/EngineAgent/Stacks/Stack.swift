@@ -131,15 +131,14 @@ extension ProgramSet {
         if let holder = self.inputs(of: [entry.name]).intersection(others.keys).min() {
             throw entry.error(
                 .lease,
-                "is already held by \(holder), for which \(entry.name) waits: remove the key, and list \(holder) in \"needs\""
+                "is already held by \(holder), for which \(entry.name) waits: remove the key, because the lease covers each program that \"needs\" \(holder)"
             )
         }
-        func alwaysCompetes(_ program: ProgramDeclaration) -> Bool {
-            !program.job && !program.manual && program.slots == 1
-        }
-        // Report only one of the two programs. If one waits for the other, the check above reports it.
+        func alwaysCompetes(_ program: ProgramDeclaration) -> Bool { !program.manual && program.slots == 1 }
+        // Report a job, or else only one of the two programs. A program may wait for a job with the same lease.
         let rivals = others.filter {
-            $0.key < entry.name && alwaysCompetes($0.value) && !self.inputs(of: [$0.key]).contains(entry.name)
+            (entry.declaration.job || $0.key < entry.name) && alwaysCompetes($0.value)
+                && !self.inputs(of: [$0.key]).contains(entry.name)
         }
         guard alwaysCompetes(entry.declaration), let rival = rivals.keys.min() else { return }
         throw entry.error(
