@@ -118,6 +118,11 @@ struct SystemdReporter: Sendable {
         var progress = self.stackProgress
         while true {
             try await self.engine.clock.sleep(for: .seconds(1))
+            // Do not ask for more time if a process cannot be killed. systemd may be able to kill it.
+            if let (worker, problem) = await self.engine.runner.survivors.first {
+                self.notifier.notify(.status("\(worker): \(problem)"))
+                continue
+            }
             let (names, running) = await (self.engine.runner.endingWorkers, self.engine.runner.runningPrograms)
             progress?.logStop(
                 awaiting: names.filter(running.contains),
@@ -125,11 +130,6 @@ struct SystemdReporter: Sendable {
                 hasSignal: Engine.hasReceivedSignal,
                 hasTerminal: isatty(STDERR_FILENO) == 1
             )
-            // Do not ask for more time if a process cannot be killed. systemd may be able to kill it.
-            if let (worker, problem) = await self.engine.runner.survivors.first {
-                self.notifier.notify(.status("\(worker): \(problem)"))
-                continue
-            }
             self.notifier.notify(
                 .status(names.isEmpty ? "" : "stopping \(names.abbreviated())"),
                 .extendTimeout(Self.extraTime)

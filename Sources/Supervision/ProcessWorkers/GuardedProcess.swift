@@ -115,18 +115,35 @@ final class GuardedProcess: Sendable {
         )
         self.covered = covered
         self.supervision = Task(executorPreference: Engine.threads) { [logger = Logger.current] in
+            let survivor = Locked<(report: GuardReport, text: String?)?>(nil)
+            // The advice depends on the lease, so this is repeated after each change of a lease.
+            @Sendable func reportSurvivor() {
+                survivor.withLock { survivor in
+                    guard let text = survivor?.report.warning(lease: permits.state), text != survivor?.text else {
+                        return
+                    }
+                    survivor?.text = text
+                    logger.error("\(text)")
+                    covered.isEnding(survivor: text)
+                }
+            }
             async let logging: Void = log.write(logged, of: Self.firstProcess(in: state) ?? 0)
             async let _: Void = ProgramDeadlines.follow(permits.all.map { $0.changes() }) {
                 if let deadlines = permits.deadlines { requests.send(GuardRequest.event(.deadlines(deadlines))) }
+                reportSurvivor()
             }
             await reports.forEachLine(splittingAt: .max) { line in
                 guard let report = try? JSONDecoder().decode(GuardReport.self, from: Data(line)) else { return }
-                if case .late = report {
+                switch report {
+                case .late:
                     log.enter(.stopping)
                     covered.isEnding()
+                case .protected: logger.warning("\(report.warning(lease: permits.state) ?? "")")
+                case .survivor:
+                    survivor.withLock { $0 = (report, nil) }
+                    reportSurvivor()
+                case .started, .notification, .ended: break
                 }
-                if let warning = report.warning(hasLease: !permits.all.isEmpty) { logger.warning("\(warning)") }
-                if case .survivor = report { covered.isEnding(survivor: report.warning(hasLease: true)) }
                 setter.update { $0.apply(report, now: .sinceBoot()) }
             }
             if state.current.outcome == nil {

@@ -1,5 +1,6 @@
 import FoundationEssentials
 package import Glibc
+package import HoldfastUtilities
 
 /// A message from a supervisor (an agent or `lease run`) to the guard process that has started a program.
 package enum GuardRequest: Codable, Sendable {
@@ -31,20 +32,23 @@ package enum GuardReport: Codable, Sendable {
     case ended(ProgramOutcome)
 
     /// The text for the user if the report is about a process that the guard cannot end.
-    package func warning(hasLease: Bool) -> String? {
-        switch self {
-        case .protected(let process):
-            "cannot send signals to \(process), which runs as another user. "
-                + (hasLease
-                    ? "The lease is extended until this process ends, but the process continues if the lease is lost. "
-                    : "")
-                + "Run Holdfast as root or as that user to avoid this"
-        case .survivor(let process):
-            "\(process) cannot be killed"
-                + (hasLease
-                    ? ", so the lease is not released: end this process or power off the host, and only then run 'holdfast lease revoke'"
-                    : "")
-        case .started, .notification, .late, .ended: nil
+    ///
+    /// - Parameter lease: the state of the program's leases, or nil if it has none.
+    package func warning(lease: ProgramDeadlines.LeaseState?) -> String? {
+        switch (self, lease) {
+        case (.protected(let process), nil):
+            "cannot send signals to \(process), which runs as another user: run Holdfast as root or as that user"
+        case (.protected(let process), _):
+            "cannot send signals to \(process), which runs as another user. The lease is extended until this process ends, "
+                + "but the process continues if the lease is lost. Run Holdfast as root or as that user to avoid this"
+        case (.survivor(let process), nil): "\(process) cannot be killed"
+        case (.survivor(let process), .held):
+            "\(process) cannot be killed, so the lease is not released: end this process or power off the host, "
+                + "and only then run 'holdfast lease revoke'"
+        case (.survivor(let process), _):
+            "\(process) cannot be killed, and its lease was revoked or lost, so another host may run the service too: "
+                + "end this process or power off this host"
+        default: nil
         }
     }
 }

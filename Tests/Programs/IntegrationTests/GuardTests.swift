@@ -58,6 +58,23 @@ import Testing
     }
 
     @Test(
+        "after a revoke, a supervisor no longer says that it keeps the lease of a process that cannot be killed",
+        .enabled(if: getuid() == 0, "needs root"),
+        arguments: zip(Self.supervisors, ["was lost, but a process", "another host may run the service too"])
+    )
+    func survivorAfterRevoke(supervisor: String, message: String) async throws {
+        try await Shell.with { shell throws in
+            let process = try shell.start(supervisor)
+            try shell.start("exec python3 -B \(Self.faults)/unkillable.py \(try await shell.process("main"))")
+            try await shell.waitForOutput("is traced")
+            kill(process.processIdentifier, SIGTERM)
+            try await shell.waitForOutput("the lease is not released")
+            _ = try await shell.client.revoke("db", force: true)
+            try await shell.waitForOutput(message)
+        }
+    }
+
+    @Test(
         "as process 1, a supervisor exits without releasing the lease if a process survives SIGKILL",
         .enabled("needs root and namespaces") { await canCreateNamespaces() },
         arguments: Self.supervisors

@@ -48,6 +48,11 @@ package struct Permits: Sendable {
     /// The earliest deadlines of all permits. Nil if there are no permits.
     package var deadlines: ProgramDeadlines? { ProgramDeadlines(earliestOf: self.all.map(\.deadlines)) }
 
+    /// `.ending` if one of the permits is lost or requested, and otherwise `.held`. Nil if there are no permits.
+    package var state: ProgramDeadlines.LeaseState? {
+        self.all.isEmpty ? nil : self.all.contains(where: \.isEnding) ? .ending : .held
+    }
+
     /// Explains why one of the `deadlines` has passed.
     package var endReason: String { self.all.min { $0.deadlines.stop < $1.deadlines.stop }?.endReason ?? "" }
 

@@ -63,7 +63,7 @@ extension LeaseRun {
         }
         let outcome = await Self.sendDeadlines(of: held, to: commandGuard) { [status] in
             unit?.handle($0)
-            self.warn(about: $0, status, stage)
+            self.warn(about: $0, under: held, status, stage)
         }
         if outcome == nil { self.service.floatingAddress?.remove() }
         probing.cancel()
@@ -126,8 +126,9 @@ extension LeaseRun {
     }
 
     /// Tells the user about a process that the guard cannot end.
-    private func warn(about report: GuardReport, _ status: RunStatus, _ stage: Locked<Stage>) {
-        guard let warning = report.warning(hasLease: true) else { return }
+    private func warn(about report: GuardReport, under held: [HeldLease], _ status: RunStatus, _ stage: Locked<Stage>) {
+        let isEnding = held.contains { $0.reasonToHandOver != nil }
+        guard let warning = report.warning(lease: isEnding ? .ending : .held) else { return }
         guard case .survivor = report else { return Notices.print("warning: \(warning)") }
         stage.withLock { if case .running(let isStopping) = $0 { $0 = .blocked(isStopping: isStopping) } }
         Notices.print(warning)

@@ -90,7 +90,7 @@ struct UnitReporter: Sendable {
             self.phase.withLock { $0 = .ending }
             self.notifier.notify(.watchdog, .status("giving up the lease"))
         case .protected: break
-        case .survivor: self.notifier.notify(.status(report.warning(hasLease: true) ?? ""))
+        case .survivor: self.notifier.notify(.status(report.warning(lease: nil) ?? ""))
         case .notification(let text):
             for message in ServiceMessage.parse(text) { self.handle(message) }
             let dropped = Self.droppedKeys + (self.awaitsProbe.withLock { $0 } ? ["READY"] : [])
