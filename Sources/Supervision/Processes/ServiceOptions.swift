@@ -92,9 +92,9 @@ package struct ServiceOptions: Sendable {
             guard let process = kill.process else { return ": \(moreTime)" }
             if kill.hadSignal { return "; \(process) had got the signal: \(moreTime)" }
             if self.signalTo == .all { return "; \(process) had started after the signal: \(moreTime)" }
-            let scopes = self.signalTo == .first ? "server or all" : "all"
+            let scopes = self.signalTo == .first ? "'server' or 'all'" : "'all'"
             return
-                "; Holdfast had not sent the signal to \(process): set \(spell("signal-to")) to \(scopes) if its parent does not pass the signal on, or else raise \(spell(option))"
+                "; only its parent could have passed the signal on to \(process): if it has, raise \(spell(option)), and otherwise set \(spell("signal-to")) to \(scopes)"
         }
         return switch kill.cause {
         case .stopTime:

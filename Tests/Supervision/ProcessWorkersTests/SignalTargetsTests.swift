@@ -109,8 +109,8 @@ import Testing
     @Test(
         "a kill says whether the process had got the signal, and names the value that would help",
         arguments: [
-            (SignalScope.server, "not sent the signal to p2: set signal-to to all"),
-            (.first, "not sent the signal to p2: set signal-to to server or all"),
+            (SignalScope.server, "on to p2: if it has, raise stop-timeout, and otherwise set signal-to to 'all'"),
+            (.first, "otherwise set signal-to to 'server' or 'all'"),
             (.all, "p2 had got the signal: raise stop-timeout"),
         ]
     )
