@@ -20,6 +20,8 @@ struct SignalTargets {
     /// The background jobs of shells with a trap, which has probably forwarded the signal to them.
     private var trappedJobs: Set<pid_t> = []
     private var consumersSparedUntil = Uptime.zero
+    /// Whether a later search can find further targets, even if there is no new orphan.
+    private(set) var needsSearches = false
 
     init(signal: Int32) { self.signal = signal }
 
@@ -88,6 +90,9 @@ struct SignalTargets {
         let waiting = running.filter { self.chosen.contains($0.id) && !self.signalled.contains($0.id) }
         let due = waiting.filter { !$0.readsPipe || now >= self.consumersSparedUntil }.map(\.id)
         self.signalled.formUnion(due)
+        self.needsSearches =
+            due.count < waiting.count
+            || running.contains { self.passedShells.contains($0.id) || $0.isChild && self.trappedJobs.contains($0.id) }
         return due
     }
 }

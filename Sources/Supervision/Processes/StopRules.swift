@@ -152,6 +152,13 @@ package struct StopRules {
         guard self.isStopping else { return [] }
         let isForAll = self.signalledAt == nil && self.options.signalTo == .all
         if let end = self.firstEndedAt, now < end + Self.signalDelay, !isForAll { return [] }
+        // Before a lease's deadline, search only if that can find a target. The scheduler would charge the time of each
+        // search to the guard, which would then kill a busy program later.
+        if self.isLate, self.signalledAt != nil, self.firstEndedAt == nil, !self.targets.needsSearches,
+            processes.prefix(while: \.isChild).map(\.id) == self.found.filter(\.isChild).map(\.id)
+        {
+            return []
+        }
         let found = isForAll ? Array(processes) : Self.nearest(processes)
         // This process has adopted the orphans as direct children. Processes whose parent still runs get no signal,
         // because a server usually stops its own child processes in a certain order.
