@@ -1,4 +1,4 @@
-// swift-tools-version: 6.2
+// swift-tools-version: 6.2.3
 import PackageDescription
 
 /// Contributors and CI set this variable. Without it, a new warning of a newer compiler does not stop the build.
@@ -11,6 +11,10 @@ let settings: [SwiftSetting] =
         .enableUpcomingFeature("InternalImportsByDefault"),
         .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
     ] + (isStrict ? [.treatAllWarnings(as: .error, .when(traits: ["Controller"]))] : [])
+
+/// The quick build of `Scripts/debug-build` indexes only the tests.
+let indexSettings: [SwiftSetting] =
+    Context.environment["HOLDFAST_INDEX_STORE"].map { [.unsafeFlags(["-index-store-path", $0])] } ?? []
 
 // MARK: Dependencies by the name of their product
 
@@ -132,7 +136,7 @@ func tests(_ name: String, in folder: String, _ dependencies: [Target.Dependency
         dependencies: ["HoldfastTestSupport", "HoldfastUtilities"] + dependencies,
         path: "Tests/\(folder)",
         exclude: exclude,
-        swiftSettings: settings
+        swiftSettings: settings + indexSettings
     )
 }
 
@@ -140,6 +144,8 @@ func tests(_ name: String, in folder: String, _ dependencies: [Target.Dependency
 
 let package = Package(
     name: "holdfast",
+    // On macOS, only the engine, its tools and its test helpers compile, and only without the default trait.
+    platforms: [.macOS(.v15)],
     products: [
         .library(name: "DependencyEngine", targets: ["DependencyEngine"]),
         .library(name: "DependencyEngineTools", targets: ["DependencyEngineTools"]),
@@ -179,7 +185,7 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
     ],
     targets: [
-        // Support: general code, and the few values that the engine, the client and the supervisors of programs share
+        // Support: general code, and the few values that several groups of modules share
         .systemLibrary(
             name: "HoldfastCOpenSSL",
             path: "Sources/Support/C/COpenSSL",
@@ -212,6 +218,8 @@ let package = Package(
             swiftSettings: settings
         ),
         library("Sources/Support/APIMessages"),
+        library("Sources/Support/ExternalPrograms"),
+        library("Sources/Support/Formats"),
         library("Sources/Support/Fairness", [deque, heap]),
         library("Sources/Support/CommandLineSupport", [argumentParser]),
         library("Sources/Support/JSON", [nioCore]),
@@ -227,7 +235,7 @@ let package = Package(
                 nioWebSocket,
             ]
         ),
-        library("Sources/Support/Systemd", [logging, systemd]),
+        library("Sources/Support/Systemd", ["HoldfastExternalPrograms", logging, systemd]),
 
         // Engine
         library(
@@ -241,12 +249,25 @@ let package = Package(
         .target(name: "HoldfastCAgent", path: "Sources/Supervision/CAgent"),
         .target(name: "HoldfastCProcess", path: "Sources/Supervision/CProcess"),
         .target(name: "HoldfastCWorkerGuard", path: "Sources/Supervision/CWorkerGuard"),
-        library("Sources/Supervision/Processes", ["HoldfastCProcess"]),
+        library("Sources/Supervision/Processes", ["HoldfastExternalPrograms", "HoldfastCProcess"]),
         library(
             "Sources/Supervision/ProcessWorkers",
             [
+                "HoldfastExternalPrograms",
                 "HoldfastCProcess", "HoldfastCWorkerGuard", "DependencyEngine", "HoldfastProcesses", deque, logging,
                 nioCore, nioPosix,
+            ]
+        ),
+        library(
+            "Sources/Supervision/Settings",
+            ["DependencyEngine", "HoldfastCommandLineSupport", "HoldfastJSON", logging]
+        ),
+        library(
+            "Sources/Supervision/StackFiles",
+            [
+                "DependencyEngine", "HoldfastCYAML", "HoldfastCommandLineSupport", "HoldfastExternalPrograms",
+                "HoldfastJSON",
+                "HoldfastProcesses", "HoldfastSettings", "ProcessWorkers", logging,
             ]
         ),
         library(
@@ -259,9 +280,10 @@ let package = Package(
         library(
             "Sources/Supervision/EngineAgent",
             [
+                "HoldfastExternalPrograms",
                 "HoldfastAPIMessages", "HoldfastAgentCommands", "HoldfastCommandLineSupport", "HoldfastCProcess",
                 "DependencyEngine", "DependencyEngineTools", "HoldfastJSON",
-                "HoldfastCAgent", "HoldfastCCrash", "HoldfastCYAML", "HoldfastListening",
+                "HoldfastCAgent", "HoldfastCCrash", "HoldfastListening", "HoldfastSettings", "HoldfastStackFiles",
                 "HoldfastProcesses",
                 "ProcessWorkers", "HoldfastPrometheus",
                 "HoldfastSystemd",
@@ -271,15 +293,16 @@ let package = Package(
         ),
 
         // Core: no I/O, clock, task, lock or logger
-        library("Sources/Core/Leases", [deque, heap]),
+        library("Sources/Core/Leases", ["HoldfastFormats", deque, heap]),
         library("Sources/Core/Holding", [deque]),
         library("Sources/Core/FlowControl", ["HoldfastConsensus", "HoldfastFairness", "HoldfastLeases", heap]),
-        library("Sources/Core/Consensus", [deque, raft], linking: forRaft),
+        library("Sources/Core/Consensus", ["HoldfastFormats", deque, raft], linking: forRaft),
 
         // Client
         library(
             "Sources/Client/HoldfastClient",
             [
+                "HoldfastExternalPrograms",
                 "HoldfastAPIMessages", "HoldfastHolding", "HoldfastJSON", "HoldfastRPC", "HoldfastTiming", deque,
                 logging,
                 metrics, nioCore, nioPosix, nioSSL,
@@ -287,15 +310,18 @@ let package = Package(
         ),
         library(
             "Sources/Client/HoldfastLeadership",
-            ["DependencyEngine", "HoldfastClient", "ProcessWorkers", logging]
+            ["HoldfastExternalPrograms", "DependencyEngine", "HoldfastClient", "ProcessWorkers", logging]
         ),
 
         // Controller
         library("Sources/Controller/LogStore", ["HoldfastCFileIdentity", "HoldfastConsensus", sqlite, zlib]),
-        library("Sources/Controller/ClusterIdentity", [nioSSL, openSSL]),
+        library("Sources/Controller/ClusterIdentity", ["HoldfastFormats", nioSSL, openSSL]),
         library(
             "Sources/Controller/PeerLink",
-            ["HoldfastClusterIdentity", "HoldfastJSON", "HoldfastRPC", logging, nioCore, nioHTTP1, nioPosix, nioSSL]
+            [
+                "HoldfastFormats", "HoldfastClusterIdentity", "HoldfastJSON", "HoldfastRPC", logging, nioCore, nioHTTP1,
+                nioPosix, nioSSL,
+            ]
         ),
         library(
             "Sources/Controller/HoldfastResources",
@@ -307,7 +333,10 @@ let package = Package(
         ),
         library(
             "Sources/Controller/LeaseRoutes",
-            ["HoldfastFlowControl", "HoldfastResources", "HoldfastLeases", "HoldfastPeerLink", nioCore]
+            [
+                "HoldfastFormats", "HoldfastFlowControl", "HoldfastResources", "HoldfastLeases", "HoldfastPeerLink",
+                nioCore,
+            ]
         ),
         .target(name: "HoldfastCDashboard", path: "Sources/Controller/CDashboard"),
         library("Sources/Controller/Dashboard", ["HoldfastCDashboard"], exclude: ["Page"]),
@@ -316,6 +345,8 @@ let package = Package(
         library(
             "Sources/Controller/HoldfastController",
             [
+                "HoldfastSettings",
+                "HoldfastFormats", "HoldfastExternalPrograms",
                 "ControllerServices", "HoldfastAPIServerManifold", "HoldfastClusterIdentity", "HoldfastConsensus",
                 "HoldfastCommandLineSupport", "HoldfastDataDirectoryManifold",
                 "DependencyEngine", "DependencyEngineTools", "EnginePlugins", "HoldfastGlobalClockUpdaterManifold",
@@ -386,12 +417,20 @@ let package = Package(
         library(
             "Sources/Programs/HoldfastCommand",
             [
+                "HoldfastFormats", "HoldfastExternalPrograms",
                 "HoldfastAPIMessages", "HoldfastAgentCommands", "HoldfastCommandLineSupport", "HoldfastCProcess",
                 "HoldfastClient", "HoldfastProcesses", "HoldfastJSON", "HoldfastRPC",
                 "HoldfastSystemd", argumentParser, nioCore, nioPosix,
             ]
         ),
-        library("Sources/Programs/HoldfastStackAgent", ["DependencyEngine", "EngineAgent", "HoldfastLeadership"]),
+        library(
+            "Sources/Programs/HoldfastStackAgent",
+            [
+                "DependencyEngine", "EngineAgent", "HoldfastAPIMessages", "HoldfastAgentCommands",
+                "HoldfastCommandLineSupport", "HoldfastExternalPrograms", "HoldfastJSON", "HoldfastLeadership",
+                "HoldfastSettings", "HoldfastStackFiles", "ProcessWorkers", argumentParser, logging, metrics,
+            ]
+        ),
         executable("Sources/Programs/holdfast", ["HoldfastCommand"], linking: forQuickStart),
         executable("Sources/Programs/holdfast-agent", ["HoldfastStackAgent"], linking: forQuickStart),
         library("Sources/Programs/ClusterPrograms", ["holdfastd", "holdfast", "holdfast-agent"]),
@@ -558,7 +597,11 @@ let testTargets: [Target] = [
 // has its tests only for contributors, or if `HOLDFAST_TESTS` is set.
 let testFolders = Context.environment["HOLDFAST_TESTS"]?.split(separator: " ")
 let hasBenchmarks = Context.environment["HOLDFAST_BENCHMARKS"] == "1"
-if isStrict || testFolders != nil || hasBenchmarks { package.targets += testTargets }
+if isStrict || testFolders != nil || hasBenchmarks {
+    package.targets += testTargets
+} else {
+    package.targets.append(.testTarget(name: "NotSelected"))
+}
 
 // MARK: Benchmarks
 
@@ -627,7 +670,8 @@ if let examples = Context.environment["HOLDFAST_EXAMPLES"] {
                 name: "\(name)Tests",
                 dependencies: [.target(name: name), "DependencyEngineTesting"],
                 path: "Examples/\(folder)/Tests",
-                packageAccess: false
+                packageAccess: false,
+                swiftSettings: indexSettings
             )
         )
     }

@@ -80,7 +80,9 @@ enum BenchmarkPart: String, Sendable, CaseIterable {
         case .engine:
             return try await EngineBenchmark(runs: runs).measure()
                 + EngineMemory(runs: runs, children: children).measure()
-        case .failover: return try await FailoverBenchmark(runs: 20, children: children).measure()
+        case .failover:
+            return try await FailoverBenchmark(runs: 20, children: children).measure()
+                + FrozenLeaderBenchmark(runs: 12, children: children).measure()
         case .peers: return try await PeerBenchmark(runs: runs, children: children).measure()
         case .overload: return try await OverloadBenchmark(children: children).measure()
         }

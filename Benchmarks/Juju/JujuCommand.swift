@@ -122,8 +122,8 @@ extension OverloadResult {
         let recovery =
             self.recoverySeconds.map { "recovered \(Self.text($0)) s after the overload" } ?? "did not recover"
         return """
-            The load was \(Self.text(self.factor)) times the capacity of the cluster. The cluster reached \
-            \(Self.text(self.grantedPercent)) % of that capacity. It lost \(self.result.lost) leases, and \(recovery).
+            The load was \(Self.text(self.factor)) times the estimated capacity. The cluster lost \
+            \(self.result.lost) leases, and \(recovery).
             """
     }
 

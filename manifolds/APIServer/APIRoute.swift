@@ -117,7 +117,11 @@ struct APIRouter: Sendable {
         do throws(IdentityError) {
             peer = try identity.peerID(of: certificate)
         } catch {
-            return .respond(HTTPResponse(.forbidden, error.message))
+            var headers = HTTPHeaders()
+            if case .refused(let refusal?) = error.code { headers.add(name: Refusal.header, value: refusal.rawValue) }
+            // The caller may belong to the cluster that this one has replaced.
+            if let text = identity.introduction?.text { headers.add(name: Succession.Introduction.header, value: text) }
+            return .respond(HTTPResponse(.forbidden, error.message, headers: headers))
         }
         guard peer != identity.id else {
             return .respond(

@@ -92,7 +92,7 @@ extension APIServices {
     /// so long that clients should use another controller (`health.endsOperations`).
     private func leaseManager(within timeout: Duration) async throws -> any LeaseService {
         if let leases = self.leases.current { return leases }
-        return try await self.leases.value(timeout: self.health.endsOperations ? .zero : timeout)
+        return try await self.leases.value(within: self.health.endsOperations ? .zero : timeout)
     }
 
     /// Passes the operations of a call to the lease manager. If the lease manager is not running, waits for it to

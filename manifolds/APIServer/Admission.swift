@@ -60,7 +60,7 @@ extension APIServices {
     /// that controller.
     private func verifyAddress(_ request: Enrolment.Request) async throws(RPCFailure) {
         guard let process = request.process else {
-            throw .refused("it runs an older release: upgrade it to \(self.version)")
+            throw .refused("its request does not name its process")
         }
         let new = request.controller
         var addresses = [new.peerAddress ?? new.address]

@@ -138,7 +138,7 @@ struct ClusterView: Sendable {
                 role: report.role,
                 term: report.term,
                 version: report.version,
-                problem: report.problem ?? report.health.flatMap(NodeHealth.init)?.problem,
+                problem: report.problem,
                 isCaughtUp: report.isCaughtUp,
                 isStable: report.isStable,
                 links: report.links

@@ -30,7 +30,7 @@ struct ControllerReport: Sendable, Codable, Equatable {
     var clockLag: Double?
     /// The raw value of a `NodeHealth`. Later versions may send other values.
     var health: String?
-    /// See `ControllerHealth.problem`. Release 0.7 sends only `health`.
+    /// See `ControllerHealth.problem`.
     var problem: String?
     /// The names of the workers in `ControllerHealth.outages`.
     var outages: [String]?

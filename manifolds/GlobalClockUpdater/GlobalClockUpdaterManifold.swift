@@ -14,8 +14,8 @@ extension Manifold {
     }
 }
 
-/// Asks Raft for a new log entry every second, and whenever a lease is due to expire. Global time, by which leases
-/// expire, advances only through log entries.
+/// Asks Raft for a new log entry every second, and whenever a lease is due to expire. Global time advances only through
+/// log entries.
 ///
 /// The Raft worker ignores a request while another log entry is in flight, because that entry also advances the global
 /// time.

@@ -117,7 +117,7 @@ struct HealthMonitorWorker: Worker {
         var warnings = HealthWarnings(path: self.path)
         var overload = OverloadReports()
         // Wait briefly for the identity, so that the first check after the controller's start includes the certificate.
-        _ = try? await self.identity.value(timeout: .seconds(1))
+        _ = try? await self.identity.value(within: .seconds(1))
         while true {
             self.measure()
             for event in warnings.events(for: self.health.watched.current, date: Date(), now: .sinceBoot()) {

@@ -85,7 +85,7 @@ struct IdentityWorker: Worker {
         defer { try? starts.save() }
         for await _ in starts.changes() {
             do throws(IdentityError) { try starts.save() } catch {
-                guard error.code != .refused else { throw error }
+                if case .refused = error.code { throw error }
                 logger.warning("\(error)")
             }
         }

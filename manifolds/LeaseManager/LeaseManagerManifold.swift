@@ -34,7 +34,7 @@ extension Manifold {
 /// follower, `LeaseTransport` sends them to the leader.
 ///
 /// For a read, this worker asks the leader for a log index. It waits until this controller has applied the log entry at
-/// this index, and then reads the local copy of the lease state (the local replica).
+/// this index, and then reads the local replica.
 ///
 /// Raft and the lease transport may stop and start at any time.
 final class LeaseManagerWorker: Worker, LeaseService {

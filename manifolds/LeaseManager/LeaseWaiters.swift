@@ -97,8 +97,8 @@ final class LeaseWaiters: Sendable {
     func removeAbandoned() { self.change { $0.queue.removeAbandoned() } }
 
     /// If a controller has joined the cluster since the last call, ends all waits that have a `WaitCondition`, as if
-    /// they had timed out. Lease holders and long-waiting candidates (standbys) use such waits, and make few other
-    /// calls. The early response lets these clients learn the new controller's address in time.
+    /// they had timed out. Lease holders and standbys use such waits, and make few other calls. The early response lets
+    /// these clients learn the new controller's address in time.
     func update(lastMemberID id: UInt64) {
         self.change { state in
             let previous = state.lastMemberID ?? id

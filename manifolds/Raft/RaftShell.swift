@@ -42,6 +42,8 @@ final class RaftShell {
         var halted: (NodeHalt) -> Void
         /// Called with the list of the cluster's members whenever a change of that list has been committed.
         var membersChanged: (ClusterConfiguration) -> Void = { _ in }
+        /// Called with the `cursorBase` of each snapshot that was loaded from the disk or received from the leader.
+        var snapshotLoaded: (UInt64) -> Void = { _ in }
         /// Records which log entries each controller has stored, to detect a disk that was replaced by an old copy.
         /// Also contains the last entry that the other controllers expect this controller to have.
         var starts: StartHistory?
@@ -103,6 +105,7 @@ final class RaftShell {
         self.proposer = Proposer(operationLimit: parts.limits.operations, firstTime: parts.firstTime)
         self.node = node
         self.parts = parts
+        if self.node.log.snapshot != nil { parts.snapshotLoaded(self.node.machine.replica.cursorBase) }
     }
 
     var now: Milliseconds { Milliseconds(clamping: Uptime.sinceBoot().wholeMilliseconds) }
@@ -164,7 +167,7 @@ final class RaftShell {
     func received(_ messages: [Message], from peer: ServerID) {
         guard !self.isClosed else { return }
         if let starts = self.parts.starts, self.node.log.lastIndex < starts.requiredIndex {
-            return starts.refuse(Refusal.outdated(self.node.server.id.rawValue))
+            return starts.refuse(.outdated, as: self.node.server.id.rawValue)
         }
         self.parts.meter.received(from: peer.rawValue, now: .sinceBoot())
         let now = self.now
@@ -280,6 +283,7 @@ final class RaftShell {
         case .statusChanged(let status): self.statusChanged(status)
         case .restored(let index):
             self.parts.logger.info("installed the leader's snapshot", metadata: ["index": "\(index)"])
+            self.parts.snapshotLoaded(self.node.machine.replica.cursorBase)
             fallthrough
         case .replayed(let index):
             self.parts.events.publish(

@@ -233,6 +233,7 @@ package struct RaftWorker: ReportingWorker {
                     logger: logger,
                     halted: halted,
                     membersChanged: { self.updateMembers($0, logger) },
+                    snapshotLoaded: { base in self.identity.updateSuccession { $0.cursorBase = base } },
                     starts: self.identity.starts,
                     isConnected: { self.links.isConnected(to: $0.rawValue) }
                 )
@@ -258,7 +259,7 @@ package struct RaftWorker: ReportingWorker {
         guard members.merge(Members(committed)) else { return }
         self.links.membersChanged()
         if members.current.excludes(self.identity.id) {
-            self.identity.starts?.refuse(Refusal.removed(self.identity.id))
+            self.identity.starts?.refuse(.removed, as: self.identity.id)
         }
         self.threads.disk.submit { _ in
             do { try members.save() } catch { logger.warning("cannot write the new members to cluster.json: \(error)") }

@@ -10,7 +10,9 @@ extension [ControllerStatus] {
         // A leader that has lost its majority steps down within a second. So if there is a leader, a majority is
         // running.
         guard let leader = self.leader else {
-            return "no leader answers: start a majority of the controllers, and check the network"
+            if let problem = self.first(where: \.hasRefusedLogin)?.problem { return problem }
+            return "no leader answers: start a majority of the controllers, and check the network. If a majority is "
+                + "lost for good, see 'holdfast cluster recover --help'"
         }
         // Choose the statuses that show whether the cluster can serve. A follower's status shows a broken leader only
         // if the leader sends health reports. If the leader sends none (`missingLinks` is nil), use only the leader's
@@ -29,7 +31,7 @@ extension [ControllerStatus] {
         let groups = clusters.values.map { $0.map(\.address).joined(separator: " and ") }.sorted()
         return "the addresses lead to \(clusters.count) different clusters (\(groups.joined(separator: "; "))), "
             + "so a lease can have several holders: keep the cluster that your holders use. Stop the other controllers, "
-            + "and empty only their data directories"
+            + "and move their data directories away"
     }
 
     /// The alarms of the cluster, or nil if no controller has reported them.

@@ -31,8 +31,7 @@ struct CombinedCall: Sendable {
         }
     }
 
-    /// The size limit of a combined call, in bytes. Every controller accepts a message of this size. That includes a
-    /// controller of release 0.8 whose message size limit is set to the lowest possible value.
+    /// The size limit of a combined call, in bytes.
     static let mostBytes = 8_000
 
     let kind: Kind
@@ -82,17 +81,15 @@ extension ControllerConnection: OperationSender {
 
     private func send(_ call: CombinedCall) {
         let (kind, operations) = (call.kind, call.operations)
-        self.beginLeases(
-            kind.method,
-            ["leases": .array(operations.map(\.item))],
-            wait: kind.timeout,
-            mayWait: kind.mayWait
-        ) { response in
+        let params: JSONObject = ["leases": .array(operations.map(\.item))]
+        let completion = { @Sendable (response: Result<LeaseResponse, any Error>) in
             do {
-                let results = try zip(operations, response.get().results(count: operations.count)).map {
+                let response = try response.get()
+                let results = try zip(operations, response.json.results(count: operations.count)).map {
                     try LeaseResult($1, of: $0.lease, $0.id)
                 }
-                for (operation, result) in zip(operations, results) {
+                for (operation, var result) in zip(operations, results) {
+                    if response.hasOtherAttempt { result.allowForOtherAttempt() }
                     operation.completion(Result { try result.validated() })
                 }
             } catch let error as LeaseClientError where error.isRejection {
@@ -110,6 +107,13 @@ extension ControllerConnection: OperationSender {
                     )
                 }
             }
+        }
+        guard kind.mayWait else {
+            self.begin(.init(method: kind.method, params: params, wait: kind.timeout, completion: completion))
+            return
+        }
+        self.sendOnce(kind.method, params, wait: kind.timeout, mayWait: true) {
+            completion($0.map { LeaseResponse(json: $0) })
         }
     }
 }

@@ -1,3 +1,4 @@
+import HoldfastHolding
 package import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
@@ -18,9 +19,12 @@ public final class ControllerConnection: Sendable {
     let loop: ClientLoop
     /// The calls that are queued until the event loop has finished its current work.
     let unsent = Locked<[CombinedCall]>([])
+    let urgentCalls = Locked(UrgentCalls())
     /// Passes each response to a lease call to the `ControllerConnector`, which reads the global time and the leader's
     /// address from it.
     private let onResponse: @Sendable (JSONValue, ControllerConnection) -> Void
+    /// See `ControllerConnector.repeats`.
+    let repeats: Locked<RetryBudget>
     let pinger: Pinger
     /// The calls in progress that wait for an event, such as `Wait` and `Watch`.
     private let polls = Locked<Set<Task<JSONValue, any Error>>>([])
@@ -42,9 +46,12 @@ public final class ControllerConnection: Sendable {
         self.globalTime = connector.globalTime
         self.loop = connector.loop
         self.onResponse = { [weak connector] in connector?.learn(from: $0, on: $1) }
+        self.repeats = connector.repeats
         self.pinger = Pinger(rpc, on: connector.loop, roundTrip: roundTrip) { [hasTimedOut, polls] in
             hasTimedOut.withLock { $0 = true }
             for poll in polls.withLock({ $0 }) { poll.cancel() }
+        } onSilenceChanged: { [weak connector] in
+            connector?.silenceChanged()
         }
     }
 
@@ -159,6 +166,7 @@ public final class ControllerConnection: Sendable {
     }
 
     private func failed(with error: any Error) -> any Error {
+        if error is RPCFailure { self.pinger.recordResponse() }
         if (error as? RPCCallError)?.code == .timedOut, !self.pinger.hasResponse(since: .now - Self.responseSlack) {
             let isFirst = self.hasTimedOut.withLock { !exchange(&$0, with: true) }
             if isFirst { for poll in self.polls.withLock({ $0 }) { poll.cancel() } }
@@ -170,29 +178,20 @@ public final class ControllerConnection: Sendable {
     /// controller reports a time-out, that response still arrives in time.
     static let responseSlack = Duration.seconds(1)
 
-    /// Calls a method of the `Lease` facade.
+    /// Calls a method of the `Lease` facade once, and passes the response to `completion`.
     ///
-    /// - Parameter wait: the time limit that is sent to the controller, for processing the call or for waiting for an
-    ///   event.
-    func callLeases(_ method: String, _ params: JSONObject, wait: Duration) async throws -> JSONValue {
-        try await self.call(
-            facade: "Lease",
-            version: 1,
-            method: method,
-            params: Self.adding(wait, to: params),
-            timeout: wait + Self.responseSlack
-        )
-    }
-
-    /// Does the same as `callLeases`, but calls `completion` instead of suspending, so that no task is needed. If
-    /// `mayWait` is true, the call can be delayed briefly; see `RPCClient.begin`.
-    func beginLeases(
+    /// - Parameters:
+    ///   - wait: the time limit that is sent to the controller for processing the call.
+    ///   - mayWait: whether the call can be delayed briefly; see `RPCClient.begin`. If it cannot, the client checks in
+    ///     the meantime whether the controller is silent.
+    func sendOnce(
         _ method: String,
         _ params: JSONObject,
         wait: Duration,
         mayWait: Bool,
         completion: @escaping @Sendable (Result<JSONValue, any Error>) -> Void
     ) {
+        if !mayWait { self.pinger.callBegan() }
         self.rpc.begin(
             facade: "Lease",
             version: 1,
@@ -201,6 +200,7 @@ public final class ControllerConnection: Sendable {
             timeout: wait + Self.responseSlack,
             mayWait: mayWait
         ) { result in
+            if !mayWait { self.pinger.callEnded() }
             if case .success(let response) = result {
                 self.pinger.recordResponse()
                 self.onResponse(response, self)
@@ -224,7 +224,15 @@ public final class ControllerConnection: Sendable {
     /// Calls a method that waits for an event. If the client changes to another controller in the meantime, the call
     /// fails with a temporary error.
     func poll(_ method: String, _ params: JSONObject, wait: Duration) async throws -> JSONValue {
-        let poll = self.loop.task { try await self.callLeases(method, params, wait: wait) }
+        let poll = self.loop.task {
+            try await self.call(
+                facade: "Lease",
+                version: 1,
+                method: method,
+                params: Self.adding(wait, to: params),
+                timeout: wait + Self.responseSlack
+            )
+        }
         self.polls.withLock { _ = $0.insert(poll) }
         defer { self.polls.withLock { _ = $0.remove(poll) } }
         do {

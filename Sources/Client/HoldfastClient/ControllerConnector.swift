@@ -45,6 +45,10 @@ final class ControllerConnector: Sendable {
     /// The estimate of the cluster's global time. It is updated by responses on all connections.
     let globalTime = GlobalTimeEstimate()
     let loop: ClientLoop
+    /// The budget for calls that are repeated because of silence. It is separate from that for failed calls, because
+    /// each of these calls can still fail.
+    let repeats = Locked(RetryBudget())
+    let retries = Locked(RetryBudget())
     /// Whether the latest connection was made through an address that can lead to several controllers, such as that of
     /// a load balancer. Nil before the first connection.
     let hasSharedAddress = Locked<Bool?>(nil)
@@ -106,6 +110,15 @@ final class ControllerConnector: Sendable {
         self.leaderPreference.withLock { $0.pause(now: .sinceBoot()) }
         await self.search.stopUsing(connection)
     }
+
+    /// Call this when a controller has become silent, or has responded after its silence.
+    func silenceChanged() {
+        self.leaderPreference.withLock { $0.pause(now: .sinceBoot()) }
+        self.loop.start { await self.search.checkSilence() }
+    }
+
+    /// Uses up one retry of the client's `RetryBudget`. Returns false if none is left.
+    func spendRetry() -> Bool { self.retries.withLock { $0.spend(now: .sinceBoot()) } }
 
     func update(_ settings: ConnectionSettings) async {
         let old = self.settings.withLock { exchange(&$0, with: settings) }.configuration

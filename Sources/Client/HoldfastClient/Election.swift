@@ -10,7 +10,7 @@ package import Logging
 /// ```
 public struct Election: Sendable {
     /// A change in an election.
-    public enum Event: Sendable, Hashable {
+    @nonexhaustive public enum Event: Sendable, Hashable {
         /// This program has become the leader, with this fencing token.
         case startedLeading(token: UInt64)
         /// This program is no longer the leader, and its work has ended.
@@ -48,9 +48,8 @@ public struct Election: Sendable {
         self.session = session
     }
 
-    /// Waits until this program holds the lease, or one of its slots (see `Lease.slots`). The time for which the
-    /// program then holds the lease is called a tenure. If this method returns a `FailureRecord`, the caller must call
-    /// the record's `serviceEnded` when the tenure has ended.
+    /// Waits until this program holds the lease, or one of its slots (see `Lease.slots`). If this method returns a
+    /// `FailureRecord`, the caller must call the record's `serviceEnded` when the tenure has ended.
     ///
     /// - Parameters:
     ///   - timeToFail: the longest time for which the service can keep the lease if it never becomes healthy.

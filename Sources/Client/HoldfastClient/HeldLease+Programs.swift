@@ -1,4 +1,5 @@
-package import HoldfastUtilities
+package import HoldfastExternalPrograms
+import HoldfastUtilities
 
 // Support for running an external program under a lease. `lease run` and process workers use it.
 extension HeldLease {
@@ -41,14 +42,14 @@ extension HeldLease {
 }
 
 extension Contender {
-    package init(_ terms: ServiceLease, value: String? = nil) {
+    package init(_ terms: ServiceLease) {
         self.init(
             holder: terms.holder ?? Self.defaultHolder,
             for: terms.duration,
             priority: terms.priority,
             requestsHandover: terms.requestsHandover,
             grace: terms.grace,
-            value: value
+            value: terms.value
         )
     }
 }

@@ -5,7 +5,7 @@ import HoldfastRPC
 
 /// Identifies a lease by its name, its namespace and its model. A string literal such as `"db"` also creates a `Lease`,
 /// in the default namespace.
-public struct Lease: Hashable, Sendable, CustomStringConvertible, ExpressibleByStringLiteral {
+public struct Lease: Hashable, Sendable, CustomStringConvertible, ExpressibleByStringInterpolation {
     /// The name. It must have 1 to 512 bytes.
     public var name: String
     /// The namespace of the name. Leases with the same name in different namespaces are independent.
@@ -38,7 +38,7 @@ public struct Lease: Hashable, Sendable, CustomStringConvertible, ExpressibleByS
 }
 
 /// Whether an operation was applied.
-public enum LeaseOutcome: String, Sendable, Hashable, Codable, CaseIterable {
+@nonexhaustive public enum LeaseOutcome: String, Sendable, Hashable, Codable, CaseIterable {
     /// The operation was applied.
     case applied
     /// The operation was not applied, because another holder has the lease.
@@ -227,7 +227,7 @@ public struct LeaseStatus: Sendable, Hashable {
 /// One uninterrupted holding of a lease, from its grant to its end.
 public struct Tenure: Sendable, Hashable {
     /// Why a tenure ended.
-    public enum End: String, Sendable, Hashable, Codable, CaseIterable {
+    @nonexhaustive public enum End: String, Sendable, Hashable, Codable, CaseIterable {
         /// The holder did not extend the lease in time.
         case expired
         /// The holder or an operator revoked the lease.

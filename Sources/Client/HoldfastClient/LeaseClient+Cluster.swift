@@ -49,6 +49,8 @@ public struct ControllerStatus: Sendable, Hashable {
     var standbys: [UInt64] = []
     /// The alarms of the whole cluster, as this controller sees them. `nil` if it has not reported them.
     var alarms: [AlarmSummary]?
+    /// Whether the controller has refused the client's account or token.
+    var hasRefusedLogin = false
 
     /// Creates the status of a controller that has not answered yet.
     public init(address: String) { self.address = address }
@@ -82,7 +84,7 @@ public struct ControllerStatus: Sendable, Hashable {
         self.version = status.version
         self.problem = status.problem
         self.hasChangedMembers = status.lastID != nil
-        self.canServe = status.canServe ?? status.isCaughtUp
+        self.canServe = status.canServe
         self.isCaughtUp = status.isCaughtUp
         self.isStable = status.isStable
         self.standbys = status.standbys ?? []
@@ -181,6 +183,7 @@ extension LeaseClient {
         } catch {
             var status = ControllerStatus(address: address)
             status.problem = "\(error)"
+            status.hasRefusedLogin = (error as? LeaseClientError)?.code == .unauthorized
             return status
         }
     }

@@ -1,3 +1,4 @@
+import HoldfastHolding
 import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
@@ -175,7 +176,7 @@ extension LeaseClient {
         do {
             try await self.retrying(until: deadline) { connection, wait in
                 let response = try await connection.callLeases("Resolve", ["leases": .array(items)], wait: wait)
-                results = try zip(operations, response.results(count: items.count)).map { operation, json in
+                results = try zip(operations, response.json.results(count: items.count)).map { operation, json in
                     try LeaseResult(json, of: operation.lease, operation.operation)
                 }
                 guard let rejected = results.first(where: \.wasRejectedTemporarily) else { return }
@@ -199,6 +200,15 @@ extension LeaseResult {
     fileprivate var wasRejectedTemporarily: Bool {
         ["try-again", "not-leader", "stopping", "overloaded"].contains(self.reason)
     }
+
+    /// Turns a rejection into the outcome `unknown`. Call this if another attempt of the operation may be in the Raft
+    /// log and be applied later.
+    mutating func allowForOtherAttempt() {
+        // These reasons are final, because the cluster returns them only when it has processed the operation from the
+        // log.
+        let isFromLog = ["not-held", "no-session", "revoking"].contains(self.reason)
+        if self.outcome == .refused || self.outcome == .never && !isFromLog { self.outcome = .unknown }
+    }
 }
 
 /// One operation of a call, with the result of its latest attempt.
@@ -219,16 +229,9 @@ private struct PendingOperation {
         self.isNew = !request.operation.isLimitChosen
     }
 
-    mutating func record(_ result: LeaseResult) {
+    mutating func record(_ result: LeaseResult, hasOtherAttempt: Bool = false) {
         var result = result
-        // A rejection of this attempt does not always settle the outcome, because an earlier attempt may be in the Raft
-        // log and be applied later. If there may be such an attempt, report `unknown`. The exceptions are the three
-        // reasons below. They are final, because the cluster returns them only when it has processed the operation from
-        // the log.
-        let isFromLog = ["not-held", "no-session", "revoking"].contains(result.reason)
-        if self.mayBeApplied, result.outcome == .refused || result.outcome == .never && !isFromLog {
-            result.outcome = .unknown
-        }
+        if self.mayBeApplied || hasOtherAttempt { result.allowForOtherAttempt() }
         // A controller that is overloaded or has no leader rejects an operation without checking whether an earlier
         // call with the same id was applied. So if an earlier call may have put the operation into the Raft log, turn
         // such a rejection into the outcome `unknown`. Report other rejections unchanged, so that the caller can try
@@ -276,7 +279,7 @@ extension LeaseClient {
         -> [LeaseResult]
     {
         guard !requests.isEmpty else { return [] }
-        self.retries.addCall()
+        self.connector.retries.withLock { $0.addCall() }
         let deadline = ContinuousClock.now + timeout
         var operations = requests.map { PendingOperation($0) }
         do {
@@ -319,7 +322,7 @@ extension LeaseClient {
         }
         do {
             let response = try await connection.callLeases(method, ["leases": .array(items)], wait: wait)
-            for (index, json) in zip(open, try response.results(count: open.count)) {
+            for (index, json) in zip(open, try response.json.results(count: open.count)) {
                 let request = operations[index].request
                 var result = try LeaseResult(json, of: request.lease, request.operation)
                 // Copy the holder from the request. The controller omits the holder from the result of a granted claim,
@@ -327,7 +330,7 @@ extension LeaseClient {
                 if result.outcome == .applied, result.holder == nil, let claim = request as? ClaimRequest {
                     (result.holder, result.instance) = (claim.holder, claim.instance)
                 }
-                operations[index].record(result)
+                operations[index].record(result, hasOtherAttempt: response.hasOtherAttempt)
             }
         } catch let error as LeaseClientError where !error.isRejection {
             // The controller may have received the operations, so their outcome is unknown.

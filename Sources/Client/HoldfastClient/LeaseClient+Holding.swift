@@ -76,7 +76,7 @@ public struct Contender: Sendable, Hashable {
 func newInstance() -> String { String(UInt64.random(in: .min ... .max), radix: 36) }
 
 /// Why a contender does not have a lease yet.
-public enum WaitReason: Sendable, Hashable, CustomStringConvertible {
+@nonexhaustive public enum WaitReason: Sendable, Hashable, CustomStringConvertible {
     /// Another holder has the lease, with this fencing token.
     case held(by: String, token: UInt64)
     /// The lease of the named holder would have expired, but a pin keeps it from expiring.

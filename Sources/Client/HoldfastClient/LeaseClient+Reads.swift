@@ -59,6 +59,24 @@ public struct ListQuery: Sendable, Hashable {
     }
 }
 
+/// One page of the result of `LeaseClient.list`.
+public struct LeasePage: Sendable {
+    /// The held leases, ordered by namespace and name.
+    public var leases: [LeaseStatus]
+    /// Whether there are more pages.
+    public var more: Bool
+    /// The value for `WatchQuery.after` with which a watch returns all changes after this page.
+    public var cursor: String?
+}
+
+/// The result of `LeaseClient.storedHistory`.
+public struct LeaseHistory: Sendable {
+    /// The latest tenures of the lease, oldest first.
+    public var tenures: [Tenure]
+    /// Whether the cluster may have forgotten earlier tenures.
+    public var isIncomplete: Bool
+}
+
 extension LeaseClient {
     /// Returns the status of each lease, in the order of `requests`. The status includes every operation that was
     /// applied before the call.
@@ -98,7 +116,7 @@ extension LeaseClient {
     public func list(
         _ query: ListQuery = .init(),
         timeout: Duration = LeaseClient.defaultTimeout
-    ) async throws -> (leases: [LeaseStatus], more: Bool, cursor: String?) {
+    ) async throws -> LeasePage {
         var params: JSONObject = ["prefix": .string(query.prefix), "limit": .int(Int64(query.limit))]
         if let namespace = query.namespace { params.append("namespace", .string(namespace)) }
         if let model = query.model { params.append("model", .string(model)) }
@@ -116,7 +134,7 @@ extension LeaseClient {
             status.matches = status.holder != nil
             return status
         }
-        return (leases, response["more"]?.bool ?? false, response["cursor"]?.string)
+        return LeasePage(leases: leases, more: response["more"]?.bool ?? false, cursor: response["cursor"]?.string)
     }
 
     /// Returns the latest tenures of a lease, oldest first. To find out whether the cluster has deleted earlier
@@ -130,14 +148,14 @@ extension LeaseClient {
     /// Returns the latest tenures of a lease, oldest first, and whether the cluster may have forgotten earlier ones.
     ///
     /// - Throws: `LeaseClientError`, or `CancellationError`.
-    public func storedHistory(_ lease: Lease, timeout: Duration = LeaseClient.defaultTimeout) async throws -> (
-        tenures: [Tenure], isIncomplete: Bool
-    ) {
+    public func storedHistory(_ lease: Lease, timeout: Duration = LeaseClient.defaultTimeout) async throws
+        -> LeaseHistory
+    {
         let response = try await self.read("History", lease.json(), timeout: timeout)
         guard let tenures = response["tenures"]?.array else {
             throw LeaseClientError.unknownReply("a history has no tenures")
         }
-        return (try tenures.map { try Tenure($0) }, response["incomplete"] == true)
+        return LeaseHistory(tenures: try tenures.map { try Tenure($0) }, isIncomplete: response["incomplete"] == true)
     }
 
     /// Waits until a lease is free. Another client can claim it before you do, so be prepared to wait again.
@@ -176,7 +194,7 @@ extension LeaseClient {
 
     private func read(_ method: String, _ params: JSONObject, timeout: Duration) async throws -> JSONValue {
         try await self.retrying(until: .now + timeout) { connection, wait in
-            try await connection.callLeases(method, params, wait: wait)
+            try await connection.callLeases(method, params, wait: wait).json
         }
     }
 

@@ -110,9 +110,8 @@ extension LeaseClient {
 }
 
 extension [LeaseStatus] {
-    /// Returns the slot (one lease of a group; see `Lease.slots`) that this holder has. If the holder has several
-    /// slots, returns the one with the most time left. That can happen after the holder has waited for a slot, and the
-    /// additional slots then expire within seconds.
+    /// Returns the slot that this holder has. If the holder has several slots, returns the one with the most time left.
+    /// That can happen after the holder has waited for a slot, and the additional slots then expire within seconds.
     func slot(heldBy holder: String, instance: String?) -> Lease? {
         self.filter { $0.holder == holder && $0.instance == instance }.max {
             $0.expiresIn ?? .zero < $1.expiresIn ?? .zero

@@ -5,7 +5,7 @@ import HoldfastUtilities
 /// A change of the holder of a lease.
 public struct LeaseChange: Sendable, Hashable {
     /// How the lease changed.
-    public enum Kind: String, Sendable, Hashable, Codable, CaseIterable {
+    @nonexhaustive public enum Kind: String, Sendable, Hashable, Codable, CaseIterable {
         /// The lease was free, and a holder got it.
         case claimed
         /// The holder did not extend the lease in time.
@@ -41,7 +41,7 @@ public struct LeaseChanges: Sendable, Hashable {
 }
 
 /// Reports that a watch has lost or regained its contact with the cluster.
-public enum ClusterContact: Sendable, Hashable {
+@nonexhaustive public enum ClusterContact: Sendable, Hashable {
     /// No controller can answer, so the last known holder may be wrong. The text describes the problem.
     case lost(String)
     /// The cluster answers again. The changes that have happened in the meantime follow.
@@ -137,9 +137,8 @@ extension LeaseClient {
             // Let each call wait longer if this client has many watches. The client still detects a failed controller
             // quickly: each wait has a random length, so one of the many calls ends soon.
             let longest = Double(min(1 + self.watchCount.withLock { $0 } / 10, 11))
-            // The first call has no cursor (position in the sequence of changes) yet, so it waits for only 1 ms, just
-            // to get one. Each later call continues from the cursor of the previous response, so no change is lost
-            // between two calls.
+            // The first call has no cursor yet, so it waits for only 1 ms, just to get one. Each later call continues
+            // from the cursor of the previous response, so no change is lost between two calls.
             let wait = query.after == nil ? .milliseconds(1) : Self.pollInterval * Double.random(in: 1...longest)
             let answer = try await self.untilAvailable(onContact: onContact) {
                 try await self.changes(query, wait: wait, timeout: Self.pollInterval)

@@ -27,7 +27,6 @@ public final class LeaseClient: Sendable {
     let context: HoldingContext
     var monitor: ClientMonitor { self.context.monitor }
     var loop: ClientLoop { self.context.loop }
-    let retries = RetryBudget()
     /// The number of calls of `watch` in progress.
     let watchCount = Locked(0)
     /// The leases that had another holder during the latest call of `hold`. For these leases, the next call of `hold`
@@ -94,9 +93,8 @@ public final class LeaseClient: Sendable {
         try await self.retrying(until: .now + timeout) { connection, _ in connection }
     }
 
-    /// Calls a method of the controllers' API. A facade is a group of methods, such as `Lease`. If an attempt fails,
-    /// the client repeats the call, possibly on another controller. Use this only for calls that can safely be executed
-    /// twice.
+    /// Calls a method of the controllers' API. If an attempt fails, the client repeats the call, possibly on another
+    /// controller. Use this only for calls that can safely be executed twice.
     package func call(
         facade: String,
         version: Int,
@@ -145,34 +143,12 @@ public final class LeaseClient: Sendable {
                 let pause = max(backoff.next(), error.retryAfter ?? .zero)
                 // Retry only if enough time is left and the `RetryBudget` allows it. A failed attempt to connect
                 // (`used` is nil) does not count against the budget, because connecting costs the controllers little.
-                guard ContinuousClock.now + pause < deadline - reserve, used == nil || self.retries.spend() else {
+                guard ContinuousClock.now + pause < deadline - reserve, used == nil || self.connector.spendRetry()
+                else {
                     throw error
                 }
                 try await self.loop.sleep(for: pause)
             }
-        }
-    }
-}
-
-/// Limits how often a client repeats failed calls. Thread-safe.
-///
-/// A client can send one retry for every ten calls that change leases, and one more for every second that passes.
-/// Without this limit, retries would multiply the load when most calls fail because of overload. Up to 20 unused
-/// retries are saved, which is usually enough for the failed calls during a change of leader.
-final class RetryBudget: Sendable {
-    private let state = Locked<(tokens: Double, updated: ContinuousClock.Instant?)>((20, nil))
-
-    /// Adds a tenth of a retry. Call this once for each call that changes leases.
-    func addCall() { self.state.withLock { $0.tokens = min($0.tokens + 0.1, 20) } }
-
-    /// Uses up one retry. Returns false if none is left.
-    func spend(now: ContinuousClock.Instant = .now) -> Bool {
-        self.state.withLock { state in
-            if let updated = state.updated { state.tokens = min(state.tokens + (now - updated) / .seconds(1), 20) }
-            state.updated = now
-            guard state.tokens >= 1 else { return false }
-            state.tokens -= 1
-            return true
         }
     }
 }

@@ -4,7 +4,7 @@ import HoldfastRPC
 /// An error of the lease client. If the user can fix the problem, the message explains how.
 public struct LeaseClientError: Error, Sendable, CustomStringConvertible {
     /// The kind of failure. Later versions can add cases.
-    public enum Code: String, Sendable, Hashable {
+    @nonexhaustive public enum Code: String, Sendable, Hashable {
         /// The configuration is missing, unreadable or wrong.
         case configuration
         /// No controller answers, the connection was lost, or the cluster has no leader.

@@ -1,4 +1,6 @@
+import HoldfastHolding
 import HoldfastRPC
+import HoldfastTiming
 import HoldfastUtilities
 
 /// Pings a controller, and closes the connection if the controller is silent for too long. Thread-safe.
@@ -6,6 +8,9 @@ import HoldfastUtilities
 /// The client sends at least one ping a minute, because controllers disconnect clients that send no pings. (Only user
 /// accounts are exempt from that rule.) A client that waits for another holder's lease pings more often. It rarely
 /// sends anything else, and would otherwise not notice a frozen controller.
+///
+/// While a program waits for a call, a `SilenceDetector` asks for further pings. It reports silence much sooner, but
+/// its report only starts a search for another controller, and closes nothing.
 final class Pinger: Sendable {
     private struct State {
         /// The values that were passed to `addLimit` and not yet removed, each with the number of callers that use it.
@@ -16,6 +21,8 @@ final class Pinger: Sendable {
         var roundTrip: Duration
         var lastResponse = ContinuousClock.now
         var task: Task<Void, Never>?
+        var detector: SilenceDetector
+        var detectorTimer: (id: TimerID, deadline: Uptime)?
     }
 
     private static let defaultLimit = Duration.seconds(90)
@@ -24,16 +31,25 @@ final class Pinger: Sendable {
 
     private let rpc: RPCClient
     private let loop: ClientLoop
-    private let onSilence: @Sendable () -> Void
+    private let onTimeout: @Sendable () -> Void
+    private let onSilenceChanged: @Sendable () -> Void
     private let state: Locked<State>
 
     /// Begins to send pings, until `stop` is called. `roundTrip` is the first estimate of how long the controller takes
-    /// to answer a call.
-    init(_ rpc: RPCClient, on loop: ClientLoop, roundTrip: Duration, onSilence: @escaping @Sendable () -> Void) {
+    /// to answer a call. `onTimeout` is called if the connection should no longer be used, and `onSilenceChanged`
+    /// whenever `isSilent` has changed.
+    init(
+        _ rpc: RPCClient,
+        on loop: ClientLoop,
+        roundTrip: Duration,
+        onTimeout: @escaping @Sendable () -> Void,
+        onSilenceChanged: @escaping @Sendable () -> Void
+    ) {
         self.rpc = rpc
         self.loop = loop
-        self.onSilence = onSilence
-        self.state = Locked(State(roundTrip: roundTrip))
+        self.onTimeout = onTimeout
+        self.onSilenceChanged = onSilenceChanged
+        self.state = Locked(State(roundTrip: roundTrip, detector: SilenceDetector(roundTrip: roundTrip)))
         self.state.withLock { $0.task = loop.start { await self.run() } }
     }
 
@@ -41,7 +57,17 @@ final class Pinger: Sendable {
 
     /// Records that the controller has answered a call. Any response shows that the controller works, even if it is too
     /// busy to answer a ping in time.
-    func recordResponse() { self.state.withLock { $0.lastResponse = .now } }
+    func recordResponse() {
+        let wasSilent = self.state.withLock { state in
+            defer {
+                state.detector.responded(now: .sinceBoot())
+                self.setDetectorTimer(&state)
+            }
+            state.lastResponse = .now
+            return state.detector.isSilent
+        }
+        if wasSilent { self.onSilenceChanged() }
+    }
 
     func hasResponse(since time: ContinuousClock.Instant) -> Bool { self.state.withLock { $0.lastResponse > time } }
 
@@ -61,11 +87,51 @@ final class Pinger: Sendable {
         self.state.withLock { state in state.limits[limit] = state.limits[limit].flatMap { $0 > 1 ? $0 - 1 : nil } }
     }
 
+    // MARK: Pings while a program waits for a call
+
+    var isSilent: Bool { self.state.withLock { $0.detector.isSilent } }
+
+    func callBegan() {
+        self.state.withLock { state in
+            state.detector.callBegan(now: .sinceBoot())
+            self.setDetectorTimer(&state)
+        }
+    }
+
+    func callEnded() { self.state.withLock { $0.detector.callEnded() } }
+
+    /// Sets the timer, unless it is already set for an earlier time. So most calls need no timer of their own.
+    private func setDetectorTimer(_ state: inout State) {
+        guard let deadline = state.detector.deadline else { return }
+        if let timer = state.detectorTimer {
+            guard deadline < timer.deadline else { return }
+            self.loop.cancel(timer.id)
+        }
+        let id = self.loop.schedule(after: deadline - .sinceBoot()) { [weak self] in self?.checkDetector() }
+        state.detectorTimer = (id, deadline)
+    }
+
+    private func checkDetector() {
+        guard self.rpc.isOpen else { return }
+        let action = self.state.withLock { state in
+            state.detectorTimer = nil
+            defer { self.setDetectorTimer(&state) }
+            return state.detector.check(now: .sinceBoot())
+        }
+        switch action {
+        case .ping: self.loop.start { _ = try? await self.ping(timeout: Self.closingDelay) }
+        case .reportSilence: self.onSilenceChanged()
+        case nil: break
+        }
+    }
+
+    // MARK: Regular pings
+
     private func run() async {
         while self.rpc.isOpen {
             guard let isAlive = try? await self.pingWhenDue() else { return }
             guard !isAlive else { continue }
-            self.onSilence()
+            self.onTimeout()
             // The controller is silent, but wait before closing the connection. The client may have sent lease
             // extensions on it, and even a late answer to an extension is useful.
             guard (try? await self.loop.sleep(for: Self.closingDelay)) != nil else { return }
@@ -83,20 +149,24 @@ final class Pinger: Sendable {
         let timeout = max(limit / 3, Self.shortestTimeout)
         try await self.loop.sleep(for: limit - timeout)
         let start = ContinuousClock.now
+        // Allow at least two round trips, so that a slow link is not mistaken for a frozen controller.
+        guard try await self.ping(timeout: max(timeout, roundTrip * 2)) else { return self.hasResponse(since: start) }
+        self.state.withLock { $0.roundTrip = .now - start }
+        return true
+    }
+
+    /// Returns whether the controller has answered the ping in time. Throws if the task is cancelled.
+    private func ping(timeout: Duration) async throws -> Bool {
+        let start = ContinuousClock.now
         do {
-            // Allow at least two round trips, so that a slow link is not mistaken for a frozen controller.
-            _ = try await self.rpc.call(
-                facade: "Pinger",
-                version: 1,
-                method: "Ping",
-                timeout: max(timeout, roundTrip * 2)
-            )
+            _ = try await self.rpc.call(facade: "Pinger", version: 1, method: "Ping", timeout: timeout)
         } catch is RPCCallError {
-            return self.hasResponse(since: start)
+            return false
         } catch is RPCFailure {
             // An error response also shows that the controller works.
         }
-        self.state.withLock { $0.roundTrip = .now - start }
+        self.state.withLock { $0.detector.measured(roundTrip: .now - start) }
+        self.recordResponse()
         return true
     }
 }

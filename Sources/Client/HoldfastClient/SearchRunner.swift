@@ -67,6 +67,14 @@ actor SearchRunner {
         self.handle(.leave(dial))
     }
 
+    /// Passes to the search which controllers are silent now.
+    func checkSilence() {
+        self.removeBrokenConnections()
+        for (dial, connection) in self.connections {
+            self.handle(.silenceChanged(dial, isSilent: connection.pinger.isSilent))
+        }
+    }
+
     func close() async {
         self.isClosed = true
         self.timer.take().map(self.loop.cancel)
@@ -113,6 +121,8 @@ actor SearchRunner {
             guard let connection = self.connections[dial] else { return }
             self.current.withLock { $0 = connection }
             self.answerCallers(.success(connection))
+        case .repeatCalls(let silent, let other):
+            if let other = self.connections[other] { self.connections[silent]?.repeatCalls(on: other) }
         case .stopUsing(let dial, let hasFailed):
             self.current.withLock { $0 = nil }
             self.connections[dial]?.cancelPolls()

@@ -68,7 +68,7 @@ extension Manifold {
 
     private var asLeadership: Manifold {
         var manifold = self
-        manifold.form = .lease
+        manifold.form = .permit
         return manifold.readiness(.signalled).restart(RestartPolicy(maximumDelay: .seconds(5)))
     }
 }

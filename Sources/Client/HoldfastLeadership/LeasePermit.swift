@@ -1,11 +1,13 @@
 import DependencyEngine
 import HoldfastClient
+import HoldfastExternalPrograms
 import HoldfastUtilities
 import Logging
+import ProcessWorkers
 
 /// Adapts a `HeldLease` to the `Permit` protocol, through which the engine stops workers and external programs before
 /// the lease expires.
-struct LeasePermit: Permit {
+struct LeasePermit: ProgramPermit {
     let held: HeldLease
     let record: FailureRecord?
     var slot = 1
@@ -27,7 +29,7 @@ struct LeasePermit: Permit {
         return min(self.held.grace, self.held.safeUntil - .now) - self.held.grace / 2
     }
 
-    func stopPrograms() { self.held.stopUsing() }
+    func expire() { self.held.stopUsing() }
 
     func end(isUnused: Bool, hasFailed: Bool) async {
         if !isUnused {

@@ -1,6 +1,7 @@
 public import DependencyEngine
 import Glibc
 public import HoldfastClient
+import HoldfastExternalPrograms
 import HoldfastUtilities
 import Logging
 public import ProcessWorkers

@@ -71,6 +71,8 @@ package struct Account: Sendable, Hashable, Codable {
         case tokenHash = "token-sha256"
     }
 
+    var isValid: Bool { self.name.contains("-") && self.tokenHash.wholeMatch(of: /[0-9a-f]{64}/) != nil }
+
     /// Returns a new login token with 256 random bits.
     package static func randomToken() -> String {
         var generator = SystemRandomNumberGenerator()
@@ -94,7 +96,7 @@ package struct ClusterDescription: Sendable, Hashable, Codable {
     package var clusterID: String
     /// The id of the controller that has this copy of the description.
     package var controllerID: UInt64
-    /// The UUID of the cluster's first model (a separate set of leases). `holdfastd bootstrap` chooses it.
+    /// The UUID of the cluster's first model. `holdfastd bootstrap` chooses it.
     package var model: String
     package var controllers: [ClusterController]
     package var accounts: [Account]
@@ -171,8 +173,7 @@ package struct ClusterDescription: Sendable, Hashable, Codable {
                 )
             }
         }
-        for account in self.accounts
-        where !account.name.contains("-") || account.tokenHash.wholeMatch(of: /[0-9a-f]{64}/) == nil {
+        for account in self.accounts where !account.isValid {
             throw IdentityError(
                 .malformed,
                 "the account \(account.name) in cluster.json needs a name such as user-rescue, and a hash of 64 hexadecimal digits"

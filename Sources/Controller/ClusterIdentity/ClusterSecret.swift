@@ -4,6 +4,16 @@ package import NIOSSL
 /// The credentials that an empty controller (one without data) needs to create ("found") a cluster or to join one. The
 /// secret contains no leases, and stays valid until the cluster's certificate authority is replaced.
 package struct ClusterSecret: Sendable, Codable {
+    /// What the replicated table of accounts had recorded when the secret was made.
+    package struct AccountChanges: Sendable, Codable {
+        /// The version of the table.
+        package var version: UInt64
+        /// The administrators that were added, rotated or removed since the cluster's founding.
+        package var names: [String]
+
+        package init(version: UInt64, names: [String]) { (self.version, self.names) = (version, names) }
+    }
+
     package static let largestFile = 64 << 10
     /// A controller that has no data yet uses a temporary certificate, which contains this text in place of a cluster
     /// id. So the members of a cluster never mistake that controller for one of their peers.
@@ -13,6 +23,8 @@ package struct ClusterSecret: Sendable, Codable {
     private let key: String
     /// The administrators of a new cluster.
     package var accounts: [Account]
+    /// Nil in a cluster's first secret, and in the secrets of release 1.0.0-rc.1.
+    package var accountChanges: AccountChanges?
     /// The addresses of the controllers that may create a new cluster with this secret. If nil, the secret can only be
     /// used to join a cluster or to restore one from a backup.
     package private(set) var founders: [String]?
@@ -20,6 +32,7 @@ package struct ClusterSecret: Sendable, Codable {
     private enum CodingKeys: String, CodingKey {
         case certificate = "ca-certificate"
         case key = "ca-key"
+        case accountChanges = "account-changes"
         case accounts, founders
     }
 
@@ -48,6 +61,7 @@ package struct ClusterSecret: Sendable, Codable {
             throw IdentityError(.inaccessible, "cannot read \(path): check \"cluster-secret\" and the permissions")
         }
         guard data.count <= Self.largestFile, let secret = try? JSONDecoder().decode(Self.self, from: data),
+            secret.accounts.allSatisfy(\.isValid),
             (try? Certificate(pem: secret.certificate).belongs(to: PrivateKey(pem: secret.key))) == true
         else {
             throw IdentityError(

@@ -12,6 +12,7 @@ package struct ControllerIdentity: Sendable {
     /// an older copy. `nil` if the controller has no data directory, as in tests.
     package var starts: StartHistory?
     package let certificates: CertificateStore
+    let succession: Locked<Succession>
 
     /// The TLS context for a new connection to the API server. Clients can connect without a certificate. But if a
     /// client sends a certificate, this cluster's authority must have issued it.
@@ -47,6 +48,7 @@ package struct ControllerIdentity: Sendable {
     ) throws(IdentityError) {
         self.cluster = cluster
         self.members = MemberList(cluster, files: files)
+        self.succession = Locked(Succession(model: cluster.model))
         let current = try Certificates(cluster: cluster, authority: authority, controller: controller, now: now)
         self.certificates = CertificateStore(current, cluster: cluster, files: files)
     }
@@ -70,7 +72,7 @@ package struct ControllerIdentity: Sendable {
             throw IdentityError(.foreign, "the authority of the peer's certificate is no longer trusted")
         }
         guard !self.members.current.excludes(name.controllerID) else {
-            throw IdentityError(.foreign, Refusal.removed(name.controllerID))
+            throw IdentityError(.refused(.removed), Refusal.removed.summary(for: name.controllerID))
         }
         return name.controllerID
     }
@@ -97,8 +99,8 @@ package struct IdentityError: Error, Sendable, CustomStringConvertible {
         case mismatched
         /// The list of controllers is not valid. For example, a cluster cannot have four controllers.
         case invalidCluster
-        /// The controller was removed from the cluster, or its disk is outdated.
-        case refused
+        /// The controller must never run again. The reason is nil if the stored message names none.
+        case refused(Refusal?)
         /// An identity already exists and is not overwritten.
         case alreadyExists
     }

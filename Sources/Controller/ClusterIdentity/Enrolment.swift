@@ -1,10 +1,10 @@
+import HoldfastFormats
 import HoldfastUtilities
 
 /// The protocol with which an empty controller (one without data) becomes a member of a cluster. The controller queries
 /// the other controllers. Then it creates ("founds") a cluster, joins one, or waits.
 ///
 /// The calls use the port for controllers. Both sides prove with their certificates that they have the `ClusterSecret`.
-/// Release 0.8 sends none of the optional fields except `replacedID`.
 package enum Enrolment {
     package static let path = "/enrolment"
 
@@ -39,7 +39,7 @@ package enum Enrolment {
         /// Why this controller's secret does not allow it to create a new cluster, or nil if it does; see
         /// `ClusterSecret.objection`.
         package var objection: String?
-        package var protocols: ClosedRange<UInt16>? = FormatVersion.peerProtocols
+        package var protocols = FormatVersion.peerProtocols
 
         package init(address: String, state: State, controllers: [ClusterController]) {
             (self.address, self.state, self.controllers) = (address, state, controllers)
@@ -83,7 +83,7 @@ package enum Enrolment {
             guard address != own.address || answer.process == own.process else {
                 return .wait(reason: "another controller runs at \(address): stop it, or correct \"address\"")
             }
-            guard FormatVersion.peerProtocols.overlaps(answer.protocols ?? 4...4) else {
+            guard FormatVersion.peerProtocols.overlaps(answer.protocols) else {
                 return .wait(reason: "\(address) runs an incompatible release: upgrade the older of the two")
             }
             guard case .member(let cluster, let term) = answer.state else { continue }
@@ -91,7 +91,7 @@ package enum Enrolment {
             if let term, term >= leader?.term ?? 0 { leader = (term, answer) }
         }
         guard clusters.count <= 1 else {
-            return .wait(reason: "the other controllers belong to different clusters: delete the data of the old one")
+            return .wait(reason: "the other controllers belong to different clusters: stop those of the old one")
         }
         guard let cluster = clusters.first else {
             return Self.foundingStep(of: own, hasBackup: hasBackup, answers: answers, problems: problems)
@@ -102,12 +102,6 @@ package enum Enrolment {
                 reason: "the cluster has no leader: start a majority of its controllers. "
                     + "If their data is lost, see 'Restore a backup' in containers.md"
             )
-        }
-        // Verify that this controller's configured address really leads to this process: the answer from that address
-        // must contain this process's id. Skip the check if the leader does it. Only leaders of release 0.8 do not, and
-        // they are recognized by the missing `protocols`.
-        guard leader.protocols != nil || answers[own.address]?.process == own.process else {
-            return .wait(reason: "\(own.address) does not lead to this controller: check \"address\" and DNS")
         }
         let former = leader.controllers.first { $0.address == own.address }
         let request = Request(cluster: cluster, controller: entry, replacedID: former?.id, process: own.process)

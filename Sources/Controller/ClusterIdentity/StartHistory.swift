@@ -43,8 +43,25 @@ package final class StartHistory: Sendable {
         /// For each controller id, the index of the last committed log entry which that controller has reported as
         /// stored.
         var acknowledged: [UInt64: UInt64] = [:]
-        /// Why this controller must never run again.
+        /// The message that says why this controller must never run again.
         var refusal: String?
+        /// The reason in `refusal`. Release 1.0.0-rc.1 stores only the message.
+        var reason: Refusal?
+
+        var error: IdentityError? {
+            guard let text = self.refusal else { return nil }
+            // Do not repeat the message of release 1.0.0-rc.1, which advises deleting the data.
+            if self.reason == nil, let id = text.firstMatch(of: /\d+/).flatMap({ UInt64($0.output) }),
+                let reason = Refusal(olderText: text, about: id)
+            {
+                return IdentityError(.refused(reason), reason.message(for: id))
+            }
+            return IdentityError(.refused(self.reason), text)
+        }
+
+        func isOutdated(_ starts: Starts, of peer: UInt64) -> Bool {
+            self.peers["\(peer)"].map { !starts.follow($0) } ?? false
+        }
     }
 
     private struct State {
@@ -74,7 +91,7 @@ package final class StartHistory: Sendable {
                 )
             }
         }
-        if let refusal = stored.refusal { throw IdentityError(.refused, refusal) }
+        if let error = stored.error { throw error }
         self.path = path
         self.state = Locked(State(stored: stored))
         self.change { $0.stored.own.append(.random(in: .min ... .max)) }
@@ -85,13 +102,17 @@ package final class StartHistory: Sendable {
     /// far.
     package var own: Starts? { self.state.withLock { $0.stored.own.ids.isEmpty ? nil : $0.stored.own } }
 
-    /// Stores the record of starts that the controller `peer` has sent. Returns false, and stores nothing, if it lacks
-    /// a start that `peer` has reported before. The disk of `peer` was then set back to an earlier time.
-    package func accept(_ starts: Starts, from peer: UInt64) -> Bool {
+    /// Whether a record that the controller `peer` has sent lacks a start that it has reported before. The disk of
+    /// `peer` was then set back to an earlier time.
+    package func isOutdated(_ starts: Starts, of peer: UInt64) -> Bool {
+        self.state.withLock { $0.stored.isOutdated(starts, of: peer) }
+    }
+
+    /// Stores the record of starts that the controller `peer` has sent, unless it is outdated.
+    package func record(_ starts: Starts, of peer: UInt64) {
         self.change { state in
-            guard state.stored.peers["\(peer)"].map(starts.follow) ?? true else { return false }
+            guard !state.stored.isOutdated(starts, of: peer) else { return }
             state.stored.peers["\(peer)"] = Starts(count: starts.count, ids: starts.ids.suffix(1))
-            return true
         }
     }
 
@@ -117,8 +138,13 @@ package final class StartHistory: Sendable {
     /// this to save the indexes that were passed to `record`.
     package func requestSave() { self.change { _ in } }
 
-    /// Records that this controller must never run again.
-    package func refuse(_ reason: String) { self.change { $0.stored.refusal = $0.stored.refusal ?? reason } }
+    /// Records that this controller, whose id is `id`, must never run again. The first reason is kept.
+    package func refuse(_ reason: Refusal, as id: UInt64) {
+        self.change { state in
+            guard state.stored.refusal == nil else { return }
+            (state.stored.refusal, state.stored.reason) = (reason.message(for: id), reason)
+        }
+    }
 
     /// Returns a stream that receives one element immediately, and another whenever the history may have changed. Only
     /// the newest stream receives elements.
@@ -147,36 +173,12 @@ package final class StartHistory: Sendable {
                 )
             }
         }
-        if let refusal = stored.refusal { throw IdentityError(.refused, refusal) }
+        if let error = stored.error { throw error }
     }
 
     private func change<Value: Sendable>(_ body: (inout State) -> Value) -> Value {
         let (value, observer) = self.state.withLock { (body(&$0), $0.observer) }
         observer?.yield()
         return value
-    }
-}
-
-/// The reasons why a controller must never run again.
-///
-/// Other controllers send these reasons as text when they reject a connection, and the receiver recognizes a reason by
-/// its first sentence. So never change the first sentences.
-package enum Refusal {
-    package static func removed(_ id: UInt64) -> String {
-        "controller \(id) must not run: it is not a member of the cluster any more. Disable its unit, and delete its data"
-    }
-
-    package static func isRemoval(_ message: String) -> Bool { message.contains("must not run: it is not a member") }
-
-    package static func outdated(_ id: UInt64) -> String {
-        "controller \(id) must not run: its disk is an old copy, which lacks votes and leases. "
-            + "Empty its data directory, so that it joins again with the secret; see 'Replace a lost disk' in maintenance.md. "
-            + "A damaged or missing starts.json has the same effect"
-    }
-
-    /// Searches another controller's error message for a reason why the controller `id` must never run again. Returns
-    /// nil if there is none.
-    package static func find(in message: String, of id: UInt64) -> String? {
-        [Self.removed(id), Self.outdated(id)].first { message.contains($0.prefix { $0 != "." }) }
     }
 }

@@ -43,7 +43,7 @@ public struct Leadership: Sendable, Hashable {
 /// An error of `LeaseAccess` or `TopicAccess`.
 public struct ControllerServiceError: Error, Sendable, Hashable, CustomStringConvertible {
     /// The kind of error.
-    public enum Code: Sendable, Hashable {
+    @nonexhaustive public enum Code: Sendable, Hashable {
         /// Another holder has the lease, and the time to wait for it is over.
         case leaseHeld
         /// The lease was lost, or could not be extended in time.

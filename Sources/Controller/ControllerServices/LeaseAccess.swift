@@ -16,8 +16,8 @@ public protocol LeaseAccess: Sendable {
     ///     holder can get the lease after this time.
     ///   - waiting: how long to wait while another holder has the lease. `nil` means no limit, and zero means to try
     ///     only once.
-    ///   - body: receives the fencing token, which is larger for each new holder. Send it with each request to the
-    ///     resource that the lease protects, so that the resource can reject requests of earlier holders.
+    ///   - body: receives the fencing token. Send it with each request to the resource that the lease protects, so that
+    ///     the resource can reject requests of earlier holders.
     /// - Throws: the error of `body`, `ControllerServiceError`, or `CancellationError`.
     func withLease<Value: Sendable>(
         _ name: String,

@@ -11,7 +11,7 @@ public protocol TopicAccess: Sendable {
     ///     plugin.
     /// - Throws: `ControllerServiceError` with the code `notValid` if the message is too large or the topic's name has
     ///   an invalid length.
-    func publish(_ message: [UInt8], on topic: String) throws(ControllerServiceError)
+    func publish(_ message: [UInt8], on topic: String) throws
 
     /// Returns a stream of the messages that are published on `topic` from now on. The subscription ends when the
     /// stream is released, or when the task that reads it is cancelled.
@@ -19,7 +19,7 @@ public protocol TopicAccess: Sendable {
     /// The stream stores up to 256 messages that were not read yet. If there are more, the oldest are dropped.
     ///
     /// - Throws: `ControllerServiceError` with the code `notValid` if the topic's name has an invalid length.
-    func messages(on topic: String) throws(ControllerServiceError) -> AsyncStream<TopicMessage>
+    func messages(on topic: String) throws -> AsyncStream<TopicMessage>
 }
 
 /// A message that was published on a topic.

@@ -1,9 +1,9 @@
 import DependencyEngine
 import EngineAgent
 import FoundationEssentials
-import Glibc
 import HoldfastClient
 package import HoldfastClusterIdentity
+import HoldfastFormats
 import HoldfastLeases
 import HoldfastRPC
 import HoldfastRaftManifold
@@ -80,6 +80,7 @@ package struct Bootstrap: Sendable {
             tokensAbove: 0
         )
     }
+
     /// Writes `ID/holdfastd.json` and `ID/data/` for each controller, where `ID` is the controller's id. Also writes
     /// `authority/`, `bootstrap.json` and `client.json`. Throws if the directory already contains a cluster.
     package func write() throws {
@@ -113,15 +114,23 @@ package struct Bootstrap: Sendable {
     /// Writes only the directories of the controllers.
     @discardableResult
     func writeControllers(secret: ClusterSecret?) throws -> (cluster: ClusterBootstrap, lastToken: FencingToken) {
-        let lastToken = FencingToken(max(self.tokensAbove, Self.microsecondsSince1970))
-        let restored = try self.backup.map { try self.restore($0, tokensAbove: lastToken) }
-        var state = restored?.state ?? LeaseState(lastToken: lastToken)
-        // Make this cluster's watch cursors larger than those of any earlier cluster. A cursor is a log index plus
-        // `cursorBase`, so derive the base from the current time. This works unless the earlier cluster wrote 1,024 log
-        // entries per microsecond.
-        state.beginCluster(cursorBase: Self.microsecondsSince1970 * 1_024, salt: .random(in: .min ... .max))
+        let now = Self.microsecondsSince1970
+        let backup = try self.backup.map(Backup.init(path:))
+        let lastToken = FencingToken(max(self.tokensAbove, now))
+        var state = LeaseState(lastToken: lastToken)
+        var secret = secret
+        if let backup {
+            state = try backup.restored(tokensAbove: self.tokensAbove, now: now, keepsAdministrator: secret != nil)
+            secret?.mergeAdministrators(into: &state)
+            // The old cluster can have reached higher versions after this backup. Later changes must count as newer.
+            state.updateRestoredAccounts([:], version: max(state.accounts.version, now))
+        }
+        state.beginCluster(
+            cursorBase: LeaseState.cursorBase(at: now, after: backup?.state),
+            salt: .random(in: .min ... .max)
+        )
         let snapshot = state.encodedSnapshot()
-        let cluster = try ClusterBootstrap(controllers: self.controllers, model: restored?.model, secret: secret)
+        let cluster = try ClusterBootstrap(controllers: self.controllers, model: backup?.header.model, secret: secret)
         for (description, certificate) in cluster.controllers {
             try self.writeController(description, certificate, cluster.authority, snapshot)
         }
@@ -159,40 +168,6 @@ package struct Bootstrap: Sendable {
         try writePrivate(secret.text(), to: file)
         try writePrivate(client.fileText(), to: self.clientFile)
         return true
-    }
-
-    private func restore(_ path: String, tokensAbove: FencingToken) throws -> (state: LeaseState, model: String) {
-        guard let file = try? Data(contentsOf: URL(filePath: path), options: .alwaysMapped) else {
-            throw ConfigurationError("\(path) cannot be read: check the path, and let user \(geteuid()) read the file")
-        }
-        guard file.count <= 1 << 30, let header = BackupHeader(file) else {
-            throw ConfigurationError(
-                "\(path) is not a backup: name a file that 'holdfast backup' has written"
-            )
-        }
-        let state: LeaseState
-        do { state = try LeaseState(decoding: Array(file.dropFirst(header.line.utf8.count))) } catch {
-            let remedy =
-                error.code == .unknownVersion
-                ? "restore it with the release that wrote it, and then upgrade" : "use another backup"
-            throw ConfigurationError("\(path) cannot be restored (\(error)): \(remedy)")
-        }
-        // Check that the clock is not behind the backup. The new cluster's fencing tokens start at the current time in
-        // microseconds. They must exceed all tokens of the old cluster, including those issued after the backup was
-        // made, and that requires a correct clock.
-        let isClockValid = Self.microsecondsSince1970 > max(state.lastToken.rawValue, header.seconds * 1_000_000)
-        guard isClockValid || self.tokensAbove > state.lastToken.rawValue else {
-            throw ConfigurationError(
-                "this host's clock is behind the backup or its last token \(state.lastToken.rawValue): correct the clock, or set "
-                    + "--tokens-above to a token that the old cluster cannot have reached"
-            )
-        }
-        // Leave out the old administrator account, because the new cluster's administrator gets a new login token. Also
-        // leave out the internal accounts that cannot log in; see `reservedAccountPrefix`.
-        let restored = state.restored(tokensAbove: tokensAbove) {
-            $0 != ClusterBootstrap.administrator && !$0.hasPrefix(reservedAccountPrefix)
-        }
-        return (restored, header.model)
     }
 
     /// The path of the client configuration. Clients find it if the environment variable `HOLDFAST_CONFIG` contains

@@ -19,6 +19,7 @@ import HoldfastPrometheus
 import HoldfastRaftForwarderManifold
 import HoldfastRaftManifold
 import HoldfastResources
+package import HoldfastSettings
 import HoldfastSystemd
 import HoldfastUtilities
 package import Logging
@@ -46,7 +47,7 @@ extension ControllerAgent {
             )
         }
         let configuration = settings.value
-        let metrics = MetricRegistry(prefix: "holdfast_", builtIn: AgentProcess.engineMetrics)
+        let metrics = MetricRegistry(prefix: "holdfast_", builtIn: AgentMetrics.ofEngine)
         let engine = Engine(logger: logger, metrics: metrics.factory)
         // The workers need an `EngineControl`, but the final one exists only after the plugins are loaded. So give the
         // workers a placeholder. `setControl` replaces the placeholder below, before any worker runs.

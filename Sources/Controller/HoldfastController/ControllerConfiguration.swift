@@ -1,11 +1,12 @@
 package import DependencyEngine
-package import EngineAgent
+import EngineAgent
 import FoundationEssentials
 package import HoldfastAPIServerManifold
 package import HoldfastClusterIdentity
 import HoldfastCommandLineSupport
 import HoldfastRPCServer
 package import HoldfastResources
+package import HoldfastSettings
 import HoldfastUtilities
 import NIOCore
 
@@ -92,7 +93,7 @@ package struct ControllerConfiguration: AgentSettings {
         return try LoadedSettings(
             agent: Self.agent,
             path: path,
-            environment: path == nil ? example : AgentProcess.initialEnvironment
+            environment: path == nil ? example : initialEnvironment
         )
     }
 
@@ -248,14 +249,6 @@ private struct LimitSettings: Codable, Equatable {
         init?(intValue: Int) { nil }
     }
 
-    private struct GivenKey: CodingKey {
-        let stringValue: String
-        let intValue: Int? = nil
-
-        init(stringValue: String) { self.stringValue = stringValue }
-        init?(intValue: Int) { nil }
-    }
-
     private static let keys: [Key] = [
         Key("connections", \.server.connections, 1...1_000_000),
         Key("peer-connections", \.peerConnections, 8...10_000),
@@ -279,11 +272,6 @@ private struct LimitSettings: Codable, Equatable {
     init() {}
 
     init(from decoder: any Decoder) throws {
-        for key in try decoder.container(keyedBy: GivenKey.self).allKeys {
-            if let problem = RemovedNames.problem(with: "limits.\(key.stringValue)") {
-                throw ConfigurationError(problem)
-            }
-        }
         let container = try decoder.container(keyedBy: Key.self)
         for key in Self.keys {
             self.values[keyPath: key.property] = try container.decode(InRange.self, forKey: key).wrappedValue

@@ -5,6 +5,7 @@ import HoldfastAPIServerManifold
 import HoldfastClusterIdentity
 import HoldfastLeases
 import HoldfastResources
+import HoldfastSettings
 import HoldfastSystemd
 import HoldfastUtilities
 import Logging
@@ -42,7 +43,7 @@ private struct ControllerProcess: Supervised {
 
     func socketPath() async -> String? {
         // The socket is in the data directory, so create it only after this process has locked that directory.
-        guard (try? await self.control.engine.ready(["data-directory"])) != nil else { return nil }
+        guard (try? await self.control.engine.ready("data-directory")) != nil else { return nil }
         return "\(self.agent.settings.value.dataDirectory)/engine.socket"
     }
 
@@ -62,7 +63,8 @@ private struct ControllerProcess: Supervised {
         let role =
             raft.role == .leader
             ? "leader of term \(raft.term)" : raft.leader.map { "following controller \($0.id) in term \(raft.term)" }
-        var health = await self.control.engine.runner.health(report, essential: [], plugins: self.control.plugins)
+        let rules = HealthRules(essential: [], essentialPrograms: self.control.plugins?.essentialWorkers ?? [])
+        var health = await self.control.engine.runner.health(report, rules)
         let outages = await self.control.engine.currentValue(of: .health)?.current.outages ?? []
         let controller = ControllerHealth(raft: raft, outages: outages)
         let activity =
@@ -71,6 +73,7 @@ private struct ControllerProcess: Supervised {
             case .interrupted: "listening on \(address)"
             case .failing: "cannot serve on \(address)"
             }
+        health.headline = "ready"
         health.summary = [activity, controller.problem, role].compactMap(\.self).joined(separator: "; ")
         return health
     }
@@ -80,14 +83,14 @@ private struct ControllerProcess: Supervised {
     func respond() async { await waitForEventLoops(and: self.control.engine.currentValue(of: .raft)) }
 
     func plannedEnd(after error: EngineError?) -> String? {
-        guard case .fatal(_, let cause as IdentityError)? = error, Refusal.isRemoval(cause.message) else { return nil }
+        guard let cause = error?.underlyingError as? IdentityError, cause.code == .refused(.removed) else { return nil }
         return cause.message
     }
 
     /// Returns the exit status of the process. A fatal error results in `EX_CONFIG`, because an operator must fix it,
     /// unless the error has its own exit status.
     func exitStatus(after error: EngineError?) -> Int32 {
-        if case .fatal(_, let cause)? = error, !(cause is any ExitStatusError) {
+        if error?.code == .fatal, !(error?.underlyingError is any ExitStatusError) {
             EX_CONFIG
         } else {
             error?.exitStatus ?? 0

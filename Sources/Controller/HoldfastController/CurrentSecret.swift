@@ -2,6 +2,7 @@ import EngineAgent
 import FoundationEssentials
 package import HoldfastClusterIdentity
 import HoldfastLeases
+import HoldfastSettings
 
 extension ControllerConfiguration {
     /// Builds the cluster's secret from the data directory. The secret leaves out the administrator login tokens that
@@ -14,14 +15,7 @@ extension ControllerConfiguration {
         guard let data = FileManager.default.contents(atPath: "\(self.dataDirectory)/accounts.json") else {
             return secret
         }
-        for (name, account) in try JSONDecoder().decode(AccountTable.self, from: data).accounts.sorted(by: {
-            $0.key < $1.key
-        }) {
-            secret.accounts.removeAll { $0.name == name }
-            if case .active(.admin, let hash, _) = account {
-                secret.accounts.append(Account(name: name, tokenHash: hash))
-            }
-        }
+        secret.applyChanges(in: try JSONDecoder().decode(AccountTable.self, from: data))
         return secret
     }
 
@@ -48,6 +42,14 @@ extension ControllerConfiguration {
         }
         if let problem = self.clusterSecret.flatMap({ self.problem(withSecretAt: $0.path) }) {
             warnings.append("if this controller loses its data, it may be unable to join again: \(problem)")
+        }
+        if let path = self.clusterSecret?.path, let given = try? ClusterSecret(path: path),
+            let current = try? self.currentSecret(), !given.hasSameAdministrators(as: current)
+        {
+            warnings.append(
+                "the secret \(path) has other administrators than the cluster, or lacks a change of them. So a restore could "
+                    + "bring back a revoked token: see 'Renew the secret' in containers.md"
+            )
         }
         if self.restoreFrom == nil, self.secretCanFound {
             warnings.append(

@@ -7,6 +7,7 @@ import HoldfastClusterIdentity
 import HoldfastJSON
 import HoldfastRPC
 import HoldfastRPCServer
+import HoldfastSettings
 import HoldfastSystemd
 import HoldfastUtilities
 import Logging
@@ -63,7 +64,7 @@ struct EmptyController: Sendable {
     /// instead of restoring the backup.
     private static func rejectMisspeltRestore() throws(ConfigurationError) {
         let correct = "HOLDFASTD_RESTORE_FROM"
-        for name in AgentProcess.initialEnvironment.keys.sorted()
+        for name in initialEnvironment.keys.sorted()
         where name != correct && name.prefixMatch(of: /HOLDFASTD?_(RESTOR|[A-Z]+_FROM$)/) != nil {
             throw ConfigurationError("the variable \(name) matches no setting: rename it to \(correct), or remove it")
         }

@@ -4,6 +4,7 @@ import FoundationEssentials
 import Glibc
 import HoldfastClusterIdentity
 import HoldfastConsensus
+import HoldfastFormats
 import HoldfastLeases
 import HoldfastLogStore
 import HoldfastRaftManifold
@@ -62,8 +63,8 @@ extension ControllerConfiguration {
                 $0.kind == .command && (try? state.apply(entry: $0.payload, answering: false)) != nil
             }
             let models = [remains?.model, cluster?.model].compactMap { $0 }.filter { UUID(uuidString: $0) != nil }
-            // Choose the UUID of the model (the set of leases). The log and `cluster.json` each contain one, and either
-            // file can be damaged. So prefer the UUID under which the recovered state has leases.
+            // Choose the UUID of the model. The log and `cluster.json` each contain one, and either file can be
+            // damaged. So prefer the UUID under which the recovered state has leases.
             guard let model = models.first(where: { !state.list(model: $0, limit: 1).isEmpty }) ?? models.first,
                 snapshot != nil || applied > 0
             else {

@@ -3,6 +3,7 @@ import DependencyEngine
 import HoldfastAPIServerManifold
 import HoldfastClient
 import HoldfastClusterIdentity
+import HoldfastExternalPrograms
 import HoldfastHolding
 import HoldfastJSON
 import HoldfastLeadership
@@ -40,7 +41,8 @@ struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations, OperationSen
         let contender = Contender(
             holder: terms.holder ?? "controller-\(self.identity.id)",
             for: terms.duration,
-            grace: terms.grace
+            grace: terms.grace,
+            value: terms.value
         )
         return program.holding(lease) { check, _, onWait in
             let held = try await Candidacy(for: lease, as: contender, check: check).hold { contender, _ in

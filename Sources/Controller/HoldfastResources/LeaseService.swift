@@ -11,8 +11,7 @@ package struct LeaseRecord: Sendable, Hashable {
     /// Whether the lease was revoked but is still held. It becomes free when the time that was already granted has
     /// passed.
     package var isRevoking = false
-    /// How many candidates (clients that are queued to get the lease) there are. `LeaseService.list` does not count
-    /// them.
+    /// How many candidates there are. `LeaseService.list` does not count them.
     package var candidates: Int
     /// The first ten clients that are queued to get the lease. `LeaseService.check` fills this in only if it is asked
     /// about at most 64 leases, so that responses stay small.
@@ -104,8 +103,7 @@ package protocol LeaseService: Sendable {
     /// Returns up to `query.limit` held or pinned leases, sorted by key. The result is linearizable, like that of
     /// `check`.
     func list(_ query: LeaseQuery, timeout: Duration) async throws -> [LeaseRecord]
-    /// Returns the latest tenures of a lease (the periods in which one holder had it), oldest first. The result is
-    /// linearizable, like that of `check`.
+    /// Returns the latest tenures of a lease, oldest first. The result is linearizable, like that of `check`.
     func history(_ key: LeaseKey, timeout: Duration) async throws -> [Tenure]
     /// Calls `completion` when a lease is free, or when `condition` is met.
     ///

@@ -28,7 +28,7 @@ package struct RaftStatistics: Sendable, Hashable {
     /// `worstSnapshotPauseSeconds` is the maximum for all snapshots.
     package var snapshotPauseSeconds: Double = 0
     package var worstSnapshotPauseSeconds: Double = 0
-    /// How far this controller's global time (the replicated clock by which leases expire) is behind, in seconds.
+    /// How far this controller's global time is behind, in seconds.
     ///
     /// On the leader, this is how far the last applied log entry is behind the global time that a new entry would get
     /// now. A follower cannot compute that time, so it reports how long ago global time last advanced.

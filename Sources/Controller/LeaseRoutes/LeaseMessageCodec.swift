@@ -1,4 +1,5 @@
 package import HoldfastFlowControl
+import HoldfastFormats
 import HoldfastLeases
 import HoldfastUtilities
 import NIOCore

@@ -326,8 +326,7 @@ struct LogDatabase {
         }
     }
 
-    /// The UUID of the model (the set of leases) with which the controller has used this log, or `nil` if none is
-    /// recorded yet.
+    /// The UUID of the model with which the controller has used this log, or `nil` if none is recorded yet.
     func model() throws -> String? {
         try self.database.fetch("SELECT id FROM model") { try $0.text(at: 0) }
     }

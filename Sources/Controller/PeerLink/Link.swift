@@ -19,7 +19,7 @@ final class Link: Sendable {
         /// keep that connection.
         var isPreferred = false
         /// The other controller's record of when it was started, from its first message (`PeerHello`) on `channel`. If
-        /// a later connection brings a different record, that controller has restarted.
+        /// a later connection brings a different record, it comes from another process.
         var peerStarts: Starts?
         /// Whether a write is in progress or scheduled. Messages that are queued in the meantime are sent by later
         /// writes.
@@ -42,10 +42,9 @@ final class Link: Sendable {
 
         /// Decides whether to use a new connection that is not the preferred one. If both controllers connect to each
         /// other, the preferred connection is the one that the controller with the larger id has opened.
-        func needsConnection(after hello: PeerHello, isInitiator: Bool) -> Bool {
-            // Replace the current connection if it is not the preferred one. Also replace it if the other controller
-            // has restarted, because the current connection is then dead, even if it has not timed out yet.
-            if self.channel != nil { return !self.isPreferred || self.peerStarts != hello.starts }
+        func needsConnection(isInitiator: Bool) -> Bool {
+            // Replace the current connection if it is not the preferred one.
+            if self.channel != nil { return !self.isPreferred }
             // No connection is in use, so accept the new one, with one exception. This controller may have opened the
             // preferred connection and already sent its first message (`PeerHello`) on it. The other controller may
             // then be using that connection already.
@@ -86,6 +85,12 @@ final class Link: Sendable {
     /// The connection in use, or `nil` if the two controllers are not connected.
     var channel: (any Channel)? { self.state.withLock { $0.channel } }
 
+    /// Returns the connection in use, if it leads to another process than the sender of `hello`. The other controller
+    /// has then restarted, or one of the two processes is a copy.
+    func channel(toOtherProcessThan hello: PeerHello) -> (any Channel)? {
+        self.state.withLock { $0.peerStarts == hello.starts ? nil : $0.channel }
+    }
+
     /// Why the two controllers are not connected, or `nil` if they are.
     var failure: String? { self.state.withLock { $0.channel == nil ? $0.loggedFailure : nil } }
 
@@ -106,17 +111,23 @@ final class Link: Sendable {
         guard mayConnect else { return }
         self.dial(self.controller, self.eventLoop) { self.addHandlers(to: $0, isInitiator: true) }
             .whenFailure { error in
-                if (error as? RPCConnectError)?.isPortClosed == true,
+                let failure = error as? RPCConnectError
+                if failure?.isPortClosed == true,
                     self.state.withLock({ exchange(&$0.probes, with: 0) > 0 })
                 {
                     self.receivers.stoppedPeer.withLock { $0 }(self.controller.id)
                 }
-                self.ended(
-                    nil,
-                    "cannot connect to another controller: \(error)",
-                    isRefused: (error as? RPCConnectError)?.code == .refused(.forbidden)
-                )
+                let isRefused = failure?.code == .refused(.forbidden)
+                if isRefused { self.rejected(code: failure?.headers.first(name: Refusal.header), text: "\(error)") }
+                self.ended(nil, "cannot connect to another controller: \(error)", isRefused: isRefused)
             }
+    }
+
+    /// Ends this controller if the other one has answered its call with a `Refusal`.
+    func rejected(code: String?, text: String) {
+        let id = self.hello.sender
+        guard let refusal = code.map(Refusal.init(rawValue:)) ?? Refusal(olderText: text, about: id) else { return }
+        self.starts?.refuse(refusal, as: id)
     }
 
     /// Prepares a new channel: adds the handlers that exchange messages with the other controller. `isInitiator` must
@@ -149,7 +160,7 @@ final class Link: Sendable {
     func use(_ channel: any Channel, hello: PeerHello, isInitiator: Bool, prepare: () -> Void) -> Bool {
         let isPreferred = isInitiator == self.hasLargerID
         let (isUsed, older, dropped) = self.state.withLock { state in
-            guard !state.isClosed, isPreferred || state.needsConnection(after: hello, isInitiator: isInitiator) else {
+            guard !state.isClosed, isPreferred || state.needsConnection(isInitiator: isInitiator) else {
                 return (false, nil as (any Channel)?, [] as [OutgoingMessage])
             }
             let older = state.channel
@@ -171,7 +182,7 @@ final class Link: Sendable {
         older?.close(promise: nil)
         for message in dropped { message.completion?(false) }
         self.logger.info(
-            "connected to another controller",
+            "connected to another controller at \(channel.remoteAddress?.ipAddress ?? "an unknown address")",
             metadata: self.metadata.merging(["version": "\(hello.commonVersion() ?? 0)"]) { $1 }
         )
         self.write(to: channel)
@@ -180,7 +191,6 @@ final class Link: Sendable {
 
     /// Handles the end of a connection, or a failed attempt to connect. `channel` can be `nil` after a failed attempt.
     func ended(_ channel: (any Channel)?, _ reason: String, isRefused: Bool = false) {
-        if let refusal = Refusal.find(in: reason, of: self.hello.sender) { self.starts?.refuse(refusal) }
         let (dropped, level) = self.state.withLock { state -> ([OutgoingMessage], Logger.Level?) in
             // Ignore this if the link already uses another connection, or if the same failure has been handled before.
             guard state.channel.map({ $0 === channel }) ?? state.isConnecting else { return ([], nil) }

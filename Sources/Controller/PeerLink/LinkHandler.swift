@@ -12,14 +12,25 @@ final class LinkHandler: ChannelInboundHandler {
     /// The kind of a control message, which is its first byte. An empty control message is a ping.
     private enum Control: UInt8 {
         case hello = 1
-        /// The sender closes the connection. The reason follows as text, so that the receiver can log it.
+        /// The sender closes the connection. The reason follows as text, so that the receiver can log it. If the reason
+        /// is a `Refusal`, a zero byte and its code follow the text.
         case rejection = 2
         /// A ping with the index of the last committed log entry that the sender has stored.
         case progress = 3
     }
 
     private enum State {
-        case awaitingHello, open, ended
+        case awaitingHello
+        /// The hello has arrived, but the link still has a connection to another process with the same id.
+        case awaitingOtherConnection
+        case open, ended
+    }
+
+    /// A question whether the process at the other end still runs; see `checkPeerRuns`.
+    private struct LivenessCheck {
+        let result: EventLoopPromise<Bool>
+        /// The number of ping intervals in which a frame has arrived since the question.
+        var intervalsWithFrame = 0
     }
 
     /// A message whose last parts have not arrived yet.
@@ -54,6 +65,9 @@ final class LinkHandler: ChannelInboundHandler {
     private var received = [[[UInt8]]](repeating: [], count: PeerStream.allCases.count)
     private var intervalsSinceFrame = 0
     private var pinging: RepeatedTask?
+    private var livenessCheck: LivenessCheck?
+    /// The other controller's hello, until that controller has shown that it accepts this one.
+    private var unrecordedHello: PeerHello?
 
     private var peer: UInt64 { self.link.hello.receiver }
 
@@ -124,9 +138,11 @@ final class LinkHandler: ChannelInboundHandler {
     }
 
     private func receive(_ frame: Frame, _ context: ChannelHandlerContext) throws {
+        self.continueLivenessCheck()
         self.intervalsSinceFrame = 0
         guard self.state == .open || frame.stream == .control else { throw PeerHelloError.malformed }
         guard let message = try self.message(endingWith: frame) else { return }
+        if frame.stream != .control || message.first != Control.rejection.rawValue { self.recordHello() }
         if frame.stream == .control {
             try self.receivedControl(message, context)
         } else {
@@ -156,7 +172,7 @@ final class LinkHandler: ChannelInboundHandler {
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         guard event is Removed else { return context.fireUserInboundEventTriggered(event) }
-        self.reject(Refusal.removed(self.peer), context)
+        self.refuse(.removed, context)
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
@@ -192,7 +208,14 @@ final class LinkHandler: ChannelInboundHandler {
             guard let index: UInt64 = content.readInteger() else { throw MessageError.unexpectedControl }
             self.link.starts?.record(index, acknowledgedBy: self.peer)
         case .rejection where self.isInitiator || self.state == .open:
-            self.end("another controller closed the connection: \(String(buffer: content))", context)
+            let text = content.readNullTerminatedString()
+            let rest = String(buffer: content)
+            // A caller can be a copy, so its refusal must not end this controller. If the refusal is right, the
+            // controller at the member's address repeats it when this one calls back.
+            if self.isInitiator { self.link.rejected(code: text == nil ? nil : rest, text: text ?? rest) }
+            self.end("another controller closed the connection: \(text ?? rest)", context)
+        case .rejection where self.state == .awaitingOtherConnection:
+            self.end("the caller has stopped waiting", context)
         default:
             guard self.state == .open else { throw PeerHelloError.malformed }
             throw MessageError.unexpectedControl
@@ -204,13 +227,33 @@ final class LinkHandler: ChannelInboundHandler {
         if let objection = hello.objection(from: self.peer, own: self.link.hello) {
             return self.reject(objection, context)
         }
-        if let starts = hello.starts, self.link.starts?.accept(starts, from: self.peer) == false {
-            return self.reject(Refusal.outdated(self.peer), context)
+        self.openUnlessCopy(hello, context)
+    }
+
+    /// Opens the connection as soon as the link has no connection to another process with the same id. If that process
+    /// still runs, the caller is a copy. Nothing in the caller's hello is recorded before this is decided, because the
+    /// original would then be refused as outdated.
+    private func openUnlessCopy(_ hello: PeerHello, _ context: ChannelHandlerContext) {
+        guard let other = self.link.channel(toOtherProcessThan: hello) else { return self.open(hello, context) }
+        // The responder already sends messages, so this connection cannot wait. The responder will call back.
+        guard !self.isInitiator else { return self.end(Self.unneeded, context) }
+        self.state = .awaitingOtherConnection
+        Self.checkPeerRuns(at: other).hop(to: context.eventLoop).assumeIsolated().whenSuccess { isRunning in
+            guard self.state != .ended else { return }
+            if isRunning { self.refuse(.copy, context) } else { self.openUnlessCopy(hello, context) }
         }
-        self.link.starts?.require(hello.acknowledged)
+    }
+
+    private func open(_ hello: PeerHello, _ context: ChannelHandlerContext) {
+        if let starts = hello.starts, self.link.starts?.isOutdated(starts, of: self.peer) == true {
+            return self.refuse(.outdated, context)
+        }
+        self.unrecordedHello = hello
+        if self.isInitiator { self.recordHello() }
         let isUsed = self.link.use(context.channel, hello: hello, isInitiator: self.isInitiator) {
             self.state = .open
-            if !self.isInitiator { self.sendHello(context) }
+            // The initiator's ping shows that it has accepted the answer to its hello.
+            if self.isInitiator { self.write(nil, context) } else { self.sendHello(context) }
         }
         guard isUsed else { return self.end(Self.unneeded, context) }
         // Raise the read limits. A connection that the API server has accepted begins with the limits for clients: one
@@ -219,6 +262,14 @@ final class LinkHandler: ChannelInboundHandler {
         let options = context.channel.syncOptions
         try? options?.setOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: Self.readLimit.bytes))
         try? options?.setOption(.maxMessagesPerRead, value: Self.readLimit.count)
+    }
+
+    /// Records the other controller's start, and the entries that it expects this one to have. A copy that has run with
+    /// copies of the other controllers rejects this controller's hello, so nothing of it is recorded.
+    private func recordHello() {
+        guard let hello = self.unrecordedHello.take() else { return }
+        if let starts = hello.starts { self.link.starts?.record(starts, of: self.peer) }
+        self.link.starts?.require(hello.acknowledged)
     }
 
     /// Passes the collected messages to their receivers.
@@ -234,6 +285,33 @@ final class LinkHandler: ChannelInboundHandler {
         }
     }
 
+    // MARK: Whether the other process runs
+
+    /// Finds out whether the process at the other end of `channel` still runs. The result is false if the connection
+    /// ends, which it also does after `silentIntervals` without a frame.
+    private static func checkPeerRuns(at channel: any Channel) -> EventLoopFuture<Bool> {
+        channel.eventLoop.flatSubmit {
+            guard let context = try? channel.pipeline.syncOperations.context(handlerType: LinkHandler.self),
+                let handler = context.handler as? LinkHandler, handler.state == .open
+            else { return channel.eventLoop.makeSucceededFuture(false) }
+            let check = handler.livenessCheck ?? LivenessCheck(result: channel.eventLoop.makePromise())
+            handler.livenessCheck = check
+            // If the process has ended, its host answers this ping by resetting the connection.
+            handler.write(nil, context)
+            return check.result.futureResult
+        }
+    }
+
+    /// Call this for each frame. One frame proves nothing, because the last frames of a process can arrive after it has
+    /// ended. So the check needs frames in three ping intervals.
+    private func continueLivenessCheck() {
+        guard let count = self.livenessCheck?.intervalsWithFrame, count == 0 || self.intervalsSinceFrame > 0 else {
+            return
+        }
+        self.livenessCheck?.intervalsWithFrame = count + 1
+        if count + 1 == 3 { self.livenessCheck.take()?.result.succeed(true) }
+    }
+
     // MARK: Ending
 
     /// Logs the reason, sends it to the other controller, and closes the connection.
@@ -241,6 +319,20 @@ final class LinkHandler: ChannelInboundHandler {
         guard self.state != .ended else { return }
         self.write(.rejection, context) { $0.writeBytes(reason.utf8.prefix(1_000)) }
         self.logger.warning("closing a connection: \(reason)", metadata: ["peer": "\(self.peer)"])
+        self.end(reason, context)
+    }
+
+    /// Tells the other controller that it must never run again, logs its IP address, and closes the connection.
+    private func refuse(_ refusal: Refusal, _ context: ChannelHandlerContext) {
+        guard self.state != .ended else { return }
+        let summary = refusal.summary(for: self.peer)
+        self.write(.rejection, context) {
+            $0.writeNullTerminatedString(summary)
+            $0.writeString(refusal.rawValue)
+        }
+        let address = context.channel.remoteAddress?.ipAddress ?? "an unknown address"
+        let reason = refusal == .copy ? "it is a copy of controller \(self.peer), which is already connected" : summary
+        self.logger.warning("closing the connection with \(address): \(reason)", metadata: ["peer": "\(self.peer)"])
         self.end(reason, context)
     }
 
@@ -258,6 +350,7 @@ final class LinkHandler: ChannelInboundHandler {
         self.link.starts?.requestSave()
         context.close(promise: nil)
         if concernsLink { self.link.ended(context.channel, reason) }
+        self.livenessCheck.take()?.result.succeed(false)
     }
 }
 

@@ -1,4 +1,5 @@
 import HoldfastClusterIdentity
+import HoldfastFormats
 import HoldfastUtilities
 import NIOCore
 

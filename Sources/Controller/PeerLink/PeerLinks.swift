@@ -3,6 +3,7 @@ import HoldfastRPC
 import HoldfastUtilities
 package import Logging
 package import NIOCore
+import NIOHTTP1
 import NIOPosix
 import NIOSSL
 
@@ -197,16 +198,17 @@ final class PeerReceivers: Sendable {
 
 extension ControllerIdentity {
     /// Connects to another controller's API server with mutual TLS, and checks that the server's certificate contains
-    /// the id of that controller.
+    /// the id of that controller. Ends this controller if a restored cluster has taken over the address.
     func dialPeer(
         _ controller: ClusterController,
         _ eventLoop: any EventLoop,
         timeout: Duration = .seconds(4),
         _ configure: @escaping @Sendable (any Channel) -> EventLoopFuture<Void>
     ) -> EventLoopFuture<any Channel> {
+        let memberAddress = controller.peerAddress ?? controller.address
         let address: HostAndPort
         do {
-            address = try HostAndPort(controller.peerAddress ?? controller.address)
+            address = try HostAndPort(memberAddress)
         } catch {
             return eventLoop.makeFailedFuture(error)
         }
@@ -226,6 +228,13 @@ extension ControllerIdentity {
                 }
             }
             .flatMap { configure(channel) }
+        }
+        .always { result in
+            guard case .failure(let error as RPCConnectError) = result,
+                let text = error.headers.first(name: Succession.Introduction.header),
+                let other = Succession.Introduction(text: text)
+            else { return }
+            self.updateSuccession { $0.found(other, at: memberAddress) }
         }
     }
 }

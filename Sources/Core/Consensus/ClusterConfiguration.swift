@@ -1,3 +1,4 @@
+import HoldfastFormats
 import HoldfastUtilities
 
 /// The id of a controller in its cluster. It is never 0.

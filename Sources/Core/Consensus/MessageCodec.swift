@@ -1,3 +1,4 @@
+import HoldfastFormats
 import HoldfastUtilities
 
 /// Limits for Raft messages. They must be the same on all controllers.

@@ -8,6 +8,10 @@ package import HoldfastUtilities
 /// and waits briefly for each address before it also tries the next. A handshake continues even if another connection
 /// is chosen first, and its connection is kept as a spare for the next search. So a client with a slow link does not
 /// need a new handshake after each failure.
+///
+/// A search also begins when the current controller is silent; see `SilenceDetector`. The client keeps using that
+/// controller until a new handshake has shown that another one answers. The search ends if the silent controller
+/// responds first.
 package struct ControllerSearch: Sendable {
     /// An attempt to connect and log in. It also identifies the resulting connection.
     package struct Dial: Sendable, Hashable {
@@ -33,6 +37,8 @@ package struct ControllerSearch: Sendable {
         /// Switch to another controller, because a call on this connection has failed or its answer is overdue. The
         /// connection itself is still open.
         case leave(Dial)
+        /// The controller has become silent, or has responded after its silence.
+        case silenceChanged(Dial, isSilent: Bool)
         /// Connect to this address while calls continue on the current connection, and then use the new one.
         case prefer(String)
         /// The configuration has changed. Connection attempts in progress are dropped, because they may use an outdated
@@ -48,6 +54,9 @@ package struct ControllerSearch: Sendable {
         case lookUp(Dial)
         /// Use this connection for all new calls, including those that wait.
         case use(Dial)
+        /// Send the calls that a silent controller has not answered to another one too, as far as the `RetryBudget`
+        /// allows. The first response to each call counts.
+        case repeatCalls(of: Dial, on: Dial)
         /// Use this connection for no new calls. `hasFailed` is false if the client only prefers another one.
         case stopUsing(Dial, hasFailed: Bool)
         /// Release this connection, or ignore the result of this attempt if it is still connecting. Calls in progress
@@ -86,13 +95,15 @@ package struct ControllerSearch: Sendable {
     /// progress.
     private var retryTimes: [String: Uptime?]?
     private var preferred: Dial?
+    /// The connections whose controller is silent, and whose calls have not been repeated yet.
+    private var silent: [Dial] = []
     /// Whether the current connection has failed earlier. The client uses such a connection only if no new handshake
     /// has finished, and replaces it with the next new connection.
     private var hasCurrentFailed = false
     private var lastNumber = 0
     private var random: SeededGenerator
-    /// Limits how often the client replaces an open connection through a load balancer in order to reach another
-    /// controller.
+    /// Limits how often the client replaces an open connection, because its controller is silent, or in order to reach
+    /// another controller through a load balancer.
     private var replacements = TokenBucket(capacity: 4, interval: .seconds(2))
     private var nextDial: Uptime?
 
@@ -141,7 +152,8 @@ package struct ControllerSearch: Sendable {
             var actions = self.keep(dial, hasFailed: false)
             if exchange(&self.isShared, with: isShared) != isShared { actions += self.updateAddresses() }
             if dial == self.preferred { return actions + self.move(to: dial) }
-            guard self.hasCurrentFailed, let current = self.current else { return actions }
+            guard self.hasCurrentFailed || self.retryTimes != nil, let current = self.current else { return actions }
+            actions += self.repeatCalls(on: dial)
             return actions + self.leave(current) + self.keep(current, hasFailed: true) + self.use(dial)
         case .failed(let dial, let isPermanent):
             guard self.endHandshake(dial) else { return [] }
@@ -154,6 +166,7 @@ package struct ControllerSearch: Sendable {
             return []
         case .broken(let dial):
             self.spares.removeAll { $0.dial == dial }
+            self.silent.removeAll { $0 == dial }
             return (dial == self.current ? self.leave(dial) : []) + [.drop(dial)]
         case .leave(let dial):
             guard dial == self.current else { return [] }
@@ -165,9 +178,19 @@ package struct ControllerSearch: Sendable {
             }
             guard self.addresses.count > 1 else { return [] }
             return self.leave(dial) + self.keep(dial, hasFailed: true)
+        case .silenceChanged(let dial, let isSilent):
+            self.silent = self.silent.filter { $0 != dial } + (isSilent ? [dial] : [])
+            guard dial == self.current else { return self.current.map { self.repeatCalls(on: $0) } ?? [] }
+            if !isSilent {
+                self.endSearch()
+            } else if self.retryTimes == nil, self.replacements.take(now: now) {
+                (self.retryTimes, self.preferred) = ([:], nil)
+            }
+            return []
         case .prefer(let address):
-            guard self.isShared == false, self.addresses.contains(address), let current = self.current,
-                current.address != address, !self.handshakes.contains(where: { $0.dial.address == address })
+            guard self.isShared == false, self.retryTimes == nil, self.addresses.contains(address),
+                let current = self.current, current.address != address,
+                !self.handshakes.contains(where: { $0.dial.address == address })
             else { return [] }
             // Open a new connection to the preferred address even if there is a spare one. A spare connection may be
             // broken without any sign of it.
@@ -192,6 +215,11 @@ package struct ControllerSearch: Sendable {
             self.addresses.append(self.addresses.remove(at: index))
         }
         return [.stopUsing(dial, hasFailed: true)]
+    }
+
+    /// Repeats the calls of silent controllers on `dial`, unless its controller is silent too.
+    private mutating func repeatCalls(on dial: Dial) -> [Action] {
+        self.silent.contains(dial) ? [] : exchange(&self.silent, with: []).map { .repeatCalls(of: $0, on: dial) }
     }
 
     /// Switches to the preferred connection `dial`. Keeps the previous connection as a spare, and tries it first if the
@@ -234,19 +262,21 @@ package struct ControllerSearch: Sendable {
     // MARK: Searching
 
     private mutating func continueSearch(now: Uptime) -> [Action] {
-        if let spare = self.spares.first(where: { !$0.hasFailed }) { return self.use(spare.dial) }
+        // A spare connection may be broken without any sign of it, so it does not replace one that is only silent.
+        let spares = self.current == nil ? self.spares : []
+        if let spare = spares.first(where: { !$0.hasFailed }) { return self.use(spare.dial) }
         var addresses = self.addresses
+        if self.isShared != true { addresses.removeAll { $0 == self.current?.address } }
         // If all addresses have failed, also try those that the cluster has reported for its members. They come last,
         // because clients behind a load balancer often cannot reach them.
-        if self.haveFailed(addresses) { addresses += self.members.filter { !addresses.contains($0) } }
-        if self.haveFailed(addresses), self.spares.isEmpty {
-            self.retryTimes = nil
-            for index in self.handshakes.indices { self.handshakes[index].isOptional = false }
+        if self.haveFailed(addresses) { addresses += self.members.filter { !self.addresses.contains($0) } }
+        if self.haveFailed(addresses), spares.isEmpty {
+            self.endSearch()
             return [.giveUp]
         }
         var actions: [Action] = []
         for address in addresses {
-            if let spare = self.spares.first(where: { $0.dial.address == address }) {
+            if let spare = spares.first(where: { $0.dial.address == address }) {
                 return actions + self.use(spare.dial)
             }
             if let time = self.timeOfNextDial(to: address), time <= now {
@@ -260,7 +290,7 @@ package struct ControllerSearch: Sendable {
             self.wake(at: first.start + Self.delay)
             return actions
         }
-        return self.spares.first.map { actions + self.use($0.dial) } ?? actions
+        return spares.first.map { actions + self.use($0.dial) } ?? actions
     }
 
     /// Whether each of the addresses has failed in this search, and all handshakes still in progress at these addresses
@@ -289,9 +319,14 @@ package struct ControllerSearch: Sendable {
     private mutating func use(_ dial: Dial) -> [Action] {
         self.hasCurrentFailed = self.spares.contains { $0.dial == dial && $0.hasFailed }
         self.spares.removeAll { $0.dial == dial }
-        (self.current, self.retryTimes, self.nextDial) = (dial, nil, nil)
+        self.current = dial
+        self.endSearch()
+        return self.repeatCalls(on: dial) + [.use(dial)]
+    }
+
+    private mutating func endSearch() {
+        (self.retryTimes, self.nextDial) = (nil, nil)
         for index in self.handshakes.indices { self.handshakes[index].isOptional = false }
-        return [.use(dial)]
     }
 
     private mutating func beginHandshake(_ address: String, now: Uptime) -> Dial {

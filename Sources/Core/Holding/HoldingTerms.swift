@@ -7,16 +7,14 @@ package func safeTime(ofGranted granted: Duration) -> Duration { granted * 0.99 
 
 /// The times at which a client claims and extends a lease.
 package struct HoldingTerms: Sendable, Hashable {
-    /// How long a standby asks to stay in a lease's queue of candidates. A standby is a waiting client whose last two
-    /// claims have found the same other holder; see `LeaseHolding`. The cluster shortens this time when that holder
+    /// How long a standby asks to stay in a lease's queue of candidates. The cluster shortens this time when the holder
     /// loses or releases the lease.
     package static let standbyDuration = Duration.seconds(60)
 
     /// The duration of every extension.
     package let duration: Duration
-    /// The duration that a candidacy requests. A candidacy is a claim that joins the lease's queue of candidates if the
-    /// lease is held. The duration is short, so that a client that is killed while it waits blocks the lease only
-    /// briefly.
+    /// The duration that a candidacy requests. The duration is short, so that a client that is killed while it waits
+    /// blocks the lease only briefly.
     package var claimDuration: Duration
     /// The lease duration that a direct claim requests. A direct claim is one that does not join the lease's queue of
     /// candidates. The duration is limited, because the cluster can apply a claim after its sender has given up, and

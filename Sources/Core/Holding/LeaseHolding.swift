@@ -8,10 +8,9 @@ package import HoldfastUtilities
 /// current controller is only busy. A late answer is still accepted. So neither a frozen controller nor a slow cluster
 /// causes the loss of the lease.
 ///
-/// While another client holds the lease, this client repeats a short *candidacy*: a claim that puts it in the lease's
-/// queue of candidates. If two claims in a row return `held` with the same fencing token, this client becomes a
-/// *standby*. A standby sends one long candidacy for the other holder's tenure, and few other requests until that
-/// tenure ends.
+/// While another client holds the lease, this client repeats a short candidacy. If two claims in a row return `held`
+/// with the same fencing token, this client becomes a standby. A standby sends one long candidacy for the other
+/// holder's tenure, and few other requests until that tenure ends.
 package struct LeaseHolding: Sendable {
     package enum Request: Sendable, Hashable {
         case claim(Duration, asCandidate: Bool)
@@ -167,8 +166,9 @@ package struct LeaseHolding: Sendable {
     /// unknown. Before its final revoke, the client must make sure with a `resolve` request that the claim cannot be
     /// applied later. Otherwise the claim could take the lease again after the revoke.
     private var unresolvedClaim: Int?
-    /// Whether the cluster has reported that it granted the lease to this client, and has not answered a revoke since.
-    private var hasUnrevokedGrant = false
+    /// Whether a revoke must not wait for the `resolve`. That is so if a lease was granted or a `resolve` has failed
+    /// since the last answer to a revoke.
+    private var needsEarlyRevoke = false
     /// The attempt number of the last revoke that was sent while a claim had an unknown outcome. That claim may be
     /// applied after the revoke. So the success of this revoke, or of an earlier one, does not prove that the lease is
     /// free.
@@ -319,9 +319,8 @@ package struct LeaseHolding: Sendable {
             request = self.unresolvedClaim.map { .resolve(attempt: $0) } ?? .withdraw(token: tenure.token)
         case .releasing:
             // If a claim has an unknown outcome, normally send a `resolve` first, so that the claim cannot be applied
-            // after the revoke. But if the lease is known to be granted, send the revoke first. An overloaded cluster
-            // may reject the `resolve`, and the lease would then stay held.
-            request = self.hasUnrevokedGrant ? .revoke : self.unresolvedClaim.map { .resolve(attempt: $0) } ?? .revoke
+            // after the revoke. But an overloaded cluster may reject the `resolve`, and the lease would then stay held.
+            request = self.needsEarlyRevoke ? .revoke : self.unresolvedClaim.map { .resolve(attempt: $0) } ?? .revoke
             if request == .revoke, self.unresolvedClaim != nil { self.lastEarlyRevoke = self.attempts + 1 }
         case .ended: return nil
         }
@@ -375,9 +374,9 @@ package struct LeaseHolding: Sendable {
         switch (attempt.request, answer) {
         case (.claim(_, asCandidate: false), .held), (.claim, .failed(_, _, mayBeApplied: false)):
             self.effectiveClaims -= 1
+        case (.resolve, .failed), (_, .granted): self.needsEarlyRevoke = true
         case (_, .failed): break
-        case (.revoke, _): self.hasUnrevokedGrant = false
-        case (_, .granted): self.hasUnrevokedGrant = true
+        case (.revoke, _): self.needsEarlyRevoke = false
         default: break
         }
         if let claim = self.unresolvedClaim, self.resolves(claim, answer, to: attempt) {
@@ -449,9 +448,9 @@ package struct LeaseHolding: Sendable {
             }
     }
 
-    /// Forgets the other holder, so that the client sends short claims again. If the client was a standby (a long-term
-    /// candidate), it also stops counting as a candidate. It then does not watch the lease until the answer to a claim
-    /// has named the new holder.
+    /// Forgets the other holder, so that the client sends short claims again. If the client was a standby, it also
+    /// stops counting as a candidate. It then does not watch the lease until the answer to a claim has named the new
+    /// holder.
     private mutating func forgetOtherTenure() {
         if self.isStandby { self.isCandidate = false }
         (self.otherTenure, self.isStandby) = (nil, false)

@@ -46,8 +46,7 @@ package enum LeaseLimits {
     /// The maximum number of candidates for all leases together.
     package static let candidates = 200_000
     /// The longest time that a standby stays a candidate after the current holder has lost or released the lease, in
-    /// milliseconds. A standby is a long-term candidate; see `LeaseCommand.candidate`. With this limit, a standby that
-    /// was killed blocks the lease only briefly.
+    /// milliseconds. With this limit, a standby that was killed blocks the lease only briefly.
     package static let standbyGrantMilliseconds: UInt64 = 4_000
     /// The highest priority of a candidate.
     package static let highestPriority: UInt8 = 100

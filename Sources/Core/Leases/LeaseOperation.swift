@@ -1,3 +1,4 @@
+import HoldfastFormats
 import HoldfastUtilities
 
 /// Identifies one operation. The client can choose the id. Otherwise, the controller that receives the call chooses it.

@@ -2,8 +2,8 @@
 /// extensions, and critical operations last. An operation that is not needed yet, such as a very early extension, is
 /// treated as a claim; see `Assessment`.
 package enum OperationClass: Int, Hashable, Comparable, CaseIterable, Sendable {
-    /// All operations on the controllers' own leases, all changes of accounts, and the revokes, pins and unpins of
-    /// other leases.
+    /// Claims and extensions of the controllers' own leases, revokes of held leases, and changes of accounts. Pins and
+    /// unpins have this class too, but they rank as claims; see `Assessment.rank`.
     case critical
     /// Extensions, claims by the current holder, and `resolve` commands. They are more important than new claims,
     /// because a rejected extension can make a lease expire, which leads to even more claims.

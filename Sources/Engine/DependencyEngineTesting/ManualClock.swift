@@ -60,7 +60,7 @@ public final class ManualClock: CallingClock, Sendable {
     /// The number of tasks that currently sleep on this clock. The timers of an engine are not counted.
     public var sleepers: Int { self.state.withLock { $0.sleepers.count } }
 
-    /// Waits until at least `count` tasks sleep on this clock. Throws `EngineError.timedOut` after `limit`, which is
+    /// Waits until at least `count` tasks sleep on this clock. Throws an error after `limit`, which is
     /// real time.
     ///
     /// Call this before `advance(by:)` if the tested code sleeps *for* a duration. Otherwise, the clock could move
@@ -71,7 +71,7 @@ public final class ManualClock: CallingClock, Sendable {
             group.addTask { await self.waitForSleepers(count) }
             group.addTask {
                 try await Task.sleep(for: limit)
-                throw EngineError.timedOut(
+                throw TestTimeout(
                     "\(self.sleepers) of \(count) tasks sleep on this clock; workers must sleep with context.clock"
                 )
             }

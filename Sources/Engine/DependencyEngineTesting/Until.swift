@@ -1,8 +1,8 @@
 public import DependencyEngine
 
-/// Waits until the engine's report meets a condition. Throws `EngineError.ended` if the engine ends first, or if the
-/// task is cancelled, for example at the time limit of the test. Throws `EngineError.timedOut` after `limit`, which is
-/// real time. Without `limit`, the `waitLimit` of `withEngine` applies.
+/// Waits until the engine's report meets a condition. Throws `EngineError.Code.ended` if the engine ends first, or if
+/// the task is cancelled, for example at the time limit of the test. Throws an error after `limit`, which is real time.
+/// Without `limit`, the `waitLimit` of `withEngine` applies.
 ///
 /// The condition is checked at the beginning and after each change of the engine. So a state that lasts only a short
 /// time can be missed. Some values change by themselves, such as the time since a manifold became ready. Such a

@@ -5,14 +5,14 @@ public import Logging
 /// Runs an engine while `body` runs. Then shuts the engine down, and waits until it has ended.
 ///
 /// Throws the errors of `Engine.install`, `body` and `Engine.run`. If a worker fails unexpectedly, ends the engine at
-/// once, and throws `EngineError.fatal` with the name of that worker.
+/// once, and throws `EngineError.Code.fatal` with the name of that worker.
 ///
 /// - Parameters:
-///   - graph: The manifolds of the engine.
+///   - graph: The main graph of the engine. As in an agent, its prefixes cannot be updated or removed.
 ///   - clock: A clock that only the test moves. By default, the engine uses real time. If the shutdown takes more than
 ///     a second, the clock begins to follow real time, so that the workers get their usual time to stop.
 ///   - failing: The names or prefixes of the workers that may fail. `"*"` stands for all.
-///   - waitLimit: The real time after which a wait for the engine throws `EngineError.timedOut` with an explanation.
+///   - waitLimit: The real time after which a wait for the engine throws an error with an explanation.
 ///   - configuration: The configuration of the engine. The default has a fixed seed, so that the random part of each
 ///     restart delay is the same in every run.
 ///   - logger: The logger of the engine. By default, nothing is logged.
@@ -29,7 +29,7 @@ public func withEngine<Result>(
     if let problem = configuration.problem { throw EngineError.badConfiguration(problem) }
     let engine = Engine(configuration: configuration, logger: logger, clock: clock ?? ContinuousClock())
     await engine.runner.limitWaits(to: waitLimit)
-    try await engine.install(graph)
+    try await engine.runner.installMainGraph(graph)
     let events = engine.runner.observe(capacity: .max)
     let run = Task { try await engine.run() }
     let unexpected = Locked<EngineError?>(nil)
@@ -37,14 +37,15 @@ public func withEngine<Result>(
         // Watch for unexpected failures only while the engine is running. For failures during the shutdown,
         // `Engine.run` already throws an error.
         for await event in events where event.engineState == .running {
+            let name = event.manifold ?? ""
             guard let problem = event.kind == .abandoned ? event.reason : event.error,
-                !failing.contains(where: { $0 == "*" || "\(event.manifold)/".hasPrefix("\($0)/") }),
+                !failing.contains(where: { $0 == "*" || "\(name)/".hasPrefix("\($0)/") }),
                 await engine.fatalErrors.isEmpty
             else { continue }
-            unexpected.withLock { $0 = .fatal(manifold: event.manifold, UnexpectedFailure(problem: problem)) }
+            unexpected.withLock { $0 = .fatal(manifold: name, UnexpectedFailure(problem: problem)) }
             // Print the problem too, because `body` may wait for something other than the engine, and would then never
             // receive the error.
-            print("ending the engine, because \(event.manifold) has failed unexpectedly: \(problem)")
+            print("ending the engine, because \(name) has failed unexpectedly: \(problem)")
             run.cancel()
             _ = await end(run, clock, realTime: .zero)
             return
@@ -59,7 +60,7 @@ public func withEngine<Result>(
         let hadEnded = await !engine.fatalErrors.isEmpty
         let outcome = await end(run, clock, realTime: .zero)
         // If a fatal error has ended the engine, throw that error, because it explains why the wait has failed.
-        if hadEnded, case EngineError.ended = error { try outcome.get() }
+        if hadEnded, case EngineError.Code.ended = error { try outcome.get() }
         throw unexpected.withLock { $0 } ?? error
     }
     engine.shutdown()

@@ -1,7 +1,7 @@
 public import DependencyEngine
 
 /// The format of a drawing of the graph.
-public enum GraphFormat: String, Sendable, Hashable, Codable, CaseIterable {
+@nonexhaustive public enum GraphFormat: String, Sendable, Hashable, Codable, CaseIterable {
     /// The input language of Graphviz.
     case dot
     /// A Mermaid flowchart, which GitHub and GitLab display.
@@ -37,17 +37,18 @@ extension EngineReport {
             "  node [shape=box, style=\"rounded,filled\", fontname=\"sans-serif\"];",
         ]
         for manifold in self.manifolds {
-            let (name, state) = (escaped(manifold.name), manifold.state)
+            let name = escaped(manifold.name)
             let notes = manifold.notes.map { "\\n" + escaped($0) }.joined()
             lines.append(
-                "  \"\(name)\" [label=\"\(name)\\n\(state.rawValue)\(notes)\", fillcolor=\"\(manifold.state.lightColor)\"];"
+                "  \"\(name)\" [label=\"\(name)\\n\(manifold.term)\(notes)\", fillcolor=\"\(manifold.state.lightColor)\"];"
             )
         }
         for manifold in self.manifolds {
             for input in manifold.inputs {
                 let style =
                     switch input.kind {
-                    case .required: input.isAfter == true ? " [label=\"after\"]" : ""
+                    case .required: ""
+                    case .after: " [label=\"after\"]"
                     case .optional: " [style=dotted, label=\"\(escaped(input.label))\"]"
                     case .deferred: " [style=dashed, label=\"deferred\", constraint=false]"
                     }
@@ -66,7 +67,7 @@ extension EngineReport {
         for (index, manifold) in self.manifolds.enumerated() {
             keys[manifold.name] = "m\(index)"
             let notes = manifold.notes.map { "<br/>" + escaped($0) }.joined()
-            let label = "\(escaped(manifold.name))<br/>\(manifold.state.rawValue)\(notes)"
+            let label = "\(escaped(manifold.name))<br/>\(manifold.term)\(notes)"
             lines.append("  m\(index)[\"\(label)\"]:::\(manifold.state.style)")
         }
         var optionalLinks: [String] = []
@@ -75,7 +76,7 @@ extension EngineReport {
             for input in manifold.inputs {
                 guard let provider = keys[input.name], let user = keys[manifold.name] else { continue }
                 switch input.kind {
-                case .required where input.isAfter == true: lines.append("  \(provider) -->|after| \(user)")
+                case .after: lines.append("  \(provider) -->|after| \(user)")
                 case .required: lines.append("  \(provider) --> \(user)")
                 case .optional:
                     // Quote the label if it contains the name of a group, which can contain special characters.

@@ -76,15 +76,15 @@ struct GraphDrawing {
 
     /// The lines to draw from providers to the manifolds that use them.
     ///
-    /// If a manifold has several inputs from one provider, there is one line for them. Its kind is `required` if one of
-    /// the inputs is required, otherwise `optional` if one is optional, otherwise `deferred`.
+    /// If a manifold has several inputs from one provider, there is one line for them. It has the first of these kinds
+    /// that occurs: `required`, `after`, `optional` and `deferred`.
     private static func lines(of report: EngineReport) -> [Line] {
         var indices: [String: Int] = [:]
         for (index, manifold) in report.manifolds.enumerated() { indices[manifold.name] = index }
         var lines: [Line] = []
         for (user, manifold) in report.manifolds.enumerated() {
             var providers: Set<Int> = []
-            for kind in [InputKind.required, .optional, .deferred] {
+            for kind in [InputKind.required, .after, .optional, .deferred] {
                 for input in manifold.inputs where input.kind == kind {
                     guard let provider = indices[input.name], provider != user else { continue }
                     if providers.insert(provider).inserted {
@@ -211,7 +211,8 @@ extension GraphDrawing {
     func svg() -> String {
         let manifolds = self.report.manifolds
         let readyCount = manifolds.count { $0.state == .ready }
-        let title = "engine \(self.report.state.rawValue) · \(readyCount) of \(manifolds.count) ready"
+        let title =
+            "\(Terms.wording.term("engine")) \(self.report.state.rawValue) · \(readyCount) of \(manifolds.count) ready"
         var svg = SVGWriter(width: self.width, height: self.height, title: title)
         if self.hasLines {
             // Draw the highlighted lines last, so that no other line covers them.
@@ -259,7 +260,7 @@ extension GraphDrawing {
 
     /// Whether this line is a required input that keeps its manifold waiting. Such lines lead back to the root causes.
     private func isBlocking(_ line: Line) -> Bool {
-        line.kind == .required && self.report.manifolds[line.user].state == .waiting
+        line.kind.isRequiredAtStart && self.report.manifolds[line.user].state == .waiting
             && self.report.manifolds[line.provider].state != .ready
     }
 
@@ -298,7 +299,7 @@ extension GraphDrawing {
         guard self.hasLines else { return }
         if self.lines.contains(where: self.isBlocking) {
             svg.write(
-                "thick lines lead from a cause to the workers that wait for it",
+                "thick lines lead from a cause to the \(Terms.wording.term("worker"))s that wait for it",
                 x: 324,
                 y: self.height - 20,
                 style: "hotink"
@@ -317,6 +318,7 @@ extension InputKind {
     fileprivate var dashes: String {
         switch self {
         case .required: "none"
+        case .after: "12 3"
         case .optional: "2 4"
         case .deferred: "6 4"
         }
@@ -324,7 +326,7 @@ extension InputKind {
 
     fileprivate var offset: Double {
         switch self {
-        case .required: 0
+        case .required, .after: 0
         case .optional: 9
         case .deferred: -9
         }
@@ -346,6 +348,6 @@ extension ManifoldReport {
             case .unknown: "not installed"
             case .waiting, .stopping: nil
             }
-        return ([self.state.rawValue, more].compactMap(\.self) + self.notes).joined(separator: " · ")
+        return ([self.term, more].compactMap(\.self) + self.notes).joined(separator: " · ")
     }
 }

@@ -53,10 +53,10 @@ extension EngineReport {
     /// Returns a copy with one manifold or prefix, everything that it needs, and everything that needs it. Deferred
     /// inputs are followed for only one step.
     ///
-    /// - Throws: `EngineError.unknownManifold` if the report has no such manifold.
-    public func focusing(on name: String) throws(EngineError) -> EngineReport {
+    /// - Throws: `EngineError.Code.unknownManifold` if the report has no such manifold.
+    public func focusing(on name: String) throws -> EngineReport {
         let focus = self[name].map { [$0] } ?? self.manifolds.filter { $0.name.hasPrefix("\(name)/") }
-        guard !focus.isEmpty else { throw .unknownManifold(name) }
+        guard !focus.isEmpty else { throw EngineError.unknownManifold(name) }
         let own = Set(focus.map(\.name))
         let providers = self.edges { $0.inputs.filter { $0.kind != .deferred }.map(\.name) }
         var users: [String: [String]] = [:]
@@ -66,6 +66,13 @@ extension EngineReport {
         )
         .union(own).union(focus.flatMap(\.inputs).map(\.name))
         return self.keeping { related.contains($0.name) || $0.inputs.contains { own.contains($0.name) } }
+    }
+
+    /// Returns a copy with the provider of `resource`, everything that it needs, and everything that needs it.
+    ///
+    /// - Throws: The same errors as the method that takes a name.
+    public func focusing<Value>(on resource: Resource<Value>) throws -> EngineReport {
+        try self.focusing(on: resource.name)
     }
 
     private func keeping(_ isKept: (ManifoldReport) -> Bool) -> EngineReport {

@@ -9,11 +9,18 @@ extension Engine {
     /// Nothing is stopped or started. The simulation runs on a copy of the engine's state, so it does not delay the
     /// engine. A prefix stands for all manifolds under it.
     ///
-    /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix.
+    /// - Throws: `EngineError.Code.unknownManifold` if `name` is neither a manifold nor a prefix.
     @concurrent
-    public func impact(_ name: String) async throws(EngineError) -> Impact {
+    public func impact(_ name: String) async throws -> Impact {
         let (machine, now) = await self.runner.snapshot()
         return try await machine.impact(of: self.fullName(of: name), now: now)
+    }
+
+    /// Returns what would happen if the provider of `resource` restarted now.
+    ///
+    /// - Throws: The same errors as the method that takes a name.
+    public func impact<Value>(_ resource: Resource<Value>) async throws -> Impact {
+        try await self.impact(resource.name)
     }
 }
 
@@ -43,15 +50,8 @@ public struct Impact: Sendable, Hashable, Codable {
         public var name: String
         /// The name of the provider.
         public var provider: String
-        /// The kind of the input. It is `required` for `after`.
+        /// The kind of the input: `deferred` or `after`.
         public var kind: InputKind
-        /// Whether this is an input of the kind `after`. Otherwise, it is a deferred one.
-        public var isAfter: Bool
-
-        enum CodingKeys: String, CodingKey {
-            case name, provider, kind
-            case isAfter = "live"
-        }
     }
 
     /// The name of the manifold that would restart.
@@ -108,10 +108,11 @@ public struct Impact: Sendable, Hashable, Codable {
 
     private var headline: String {
         let (stopping, starting) = (self.stops.joined().count, self.starts.joined().count)
+        let bounce = Terms.wording.term("bounce")
         var text =
             stopping == 0
-            ? "\(self.name) is \(self.state.rawValue): a bounce stops nothing and starts \(starting)"
-            : "a bounce of \(self.name) stops \(stopping) and starts \(starting)"
+            ? "\(self.name) is \(self.state.term): a \(bounce) stops nothing and starts \(starting)"
+            : "a \(bounce) of \(self.name) stops \(stopping) and starts \(starting)"
         if let gap = self.gapInMilliseconds {
             text += "; all ready again after \(self.isLowerBound ? "at least" : "about") \(gap.durationText)"
             if let own = self.ownGapInMilliseconds, own != gap {
@@ -190,14 +191,7 @@ extension EngineMachine {
                 let input = user.inputs[dependent.input]
                 guard !stopped.contains(dependent.manifold), user.hasInstance, input.isHandle
                 else { continue }
-                interrupted.insert(
-                    .init(
-                        name: user.name,
-                        provider: self.nodes[provider].name,
-                        kind: input.kind,
-                        isAfter: input.isAfter
-                    )
-                )
+                interrupted.insert(.init(name: user.name, provider: self.nodes[provider].name, kind: input.kind))
             }
         }
         return interrupted.sorted { ($0.name, $0.provider) < ($1.name, $1.provider) }

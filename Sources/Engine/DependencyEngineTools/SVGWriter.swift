@@ -60,7 +60,7 @@ struct SVGWriter {
         for (index, state) in states.enumerated() {
             let x = 24 + Double(index) * 100
             self.add("rect", ["class": "\(state.style) rim", "x": x, "y": y - 10, "width": 24, "height": 12, "rx": 3])
-            self.write(state.rawValue, x: x + 30, y: y, style: "dim")
+            self.write(state.term, x: x + 30, y: y, style: "dim")
         }
     }
 

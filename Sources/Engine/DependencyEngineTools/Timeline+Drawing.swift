@@ -66,7 +66,7 @@ extension Timeline {
             return View(title: title, begin: run, end: max(end + (end - run) * 0.04, run + 0.05), chain: self.start)
         case .bounce:
             guard let bounce = self.bounce else {
-                return View(title: "no manifold has restarted yet", begin: run, end: now)
+                return View(title: "no \(Terms.wording.term("manifold")) has restarted yet", begin: run, end: now)
             }
             let duration = bounce.end - bounce.begin
             let margin = max(duration * 0.04, 0.02)
@@ -123,8 +123,9 @@ extension Timeline {
         if view.leftOut > 0 { lines.append("  and \(view.leftOut) more") }
         if !view.lines.isEmpty {
             let duration = (view.end - view.begin).durationText
-            lines.append("  from left to right \(duration): > starting, + started, = ready, < stopping, ~ backing off,")
-            lines.append("  x failed, o parked; * on the critical chain")
+            let pause = ManifoldState.backingOff.term.replacing("-", with: " ")
+            lines.append("  from left to right \(duration): > starting, + started, = ready, < stopping, ~ \(pause),")
+            lines.append("  x failed, o \(ManifoldState.parked.term); * on the critical chain")
         }
         if self.forgotten > 0 { lines.append("  \(self.forgotten) older transitions are no longer stored") }
         return lines.joined(separator: "\n")
@@ -217,7 +218,7 @@ extension Timeline {
                         "class": bar.state.style, "x": x(bar.begin), "y": y - 7, "width": barWidth, "height": 14,
                         "rx": 1.5,
                     ],
-                    tooltip: "\(line.row.name): \(bar.state.rawValue) \(duration)"
+                    tooltip: "\(line.row.name): \(bar.state.term) \(duration)"
                 )
                 if bar.state != .ready, SVGWriter.width(of: duration, size: 10) + 10 < barWidth {
                     svg.write(duration, x: x(bar.begin) + 5, y: y + 3.5, size: 10)
@@ -235,7 +236,7 @@ extension Timeline {
                 svg.add(
                     "path",
                     ["class": "hot", "stroke-width": 2, "d": position + shape],
-                    tooltip: mark.kind.rawValue
+                    tooltip: Terms.wording.term(forEvent: mark.kind.rawValue)
                 )
             }
             if let duration = line.row.startTook {
@@ -250,7 +251,7 @@ extension Timeline {
         )
         var notes: [String] = []
         if view.lines.isEmpty { notes.append("nothing to show here") }
-        if view.leftOut > 0 { notes.append("\(view.leftOut) more manifolds are left out") }
+        if view.leftOut > 0 { notes.append("\(view.leftOut) more \(Terms.wording.term("manifolds")) are left out") }
         if self.forgotten > 0 { notes.append("\(self.forgotten) older transitions are no longer stored") }
         svg.write(notes.joined(separator: "; "), x: 24, y: bottom + 60, style: "dim")
         return svg.finished()

@@ -110,7 +110,7 @@ public struct Timeline: Sendable, Hashable, Codable {
         /// The steps with their durations, in one line.
         var text: String {
             self.steps.map { step in
-                let state = step.state == .starting ? "" : " \(step.state.rawValue)"
+                let state = step.state == .starting ? "" : " \(step.state.term)"
                 return "\(step.name)\(state) \((step.end - step.begin).durationText)"
             }.joined(separator: " → ")
         }
@@ -131,7 +131,7 @@ public struct Timeline: Sendable, Hashable, Codable {
     }
 
     /// A part of the timeline.
-    public enum Window: Sendable, Hashable {
+    @nonexhaustive public enum Window: Sendable, Hashable {
         /// The first start of the engine, from the call of `run` until the initial workers had started, or until now if
         /// they are still starting.
         case start

@@ -172,6 +172,7 @@ struct NewTokenOptions: ParsableArguments {
             .members(["account": .string(name), "token": .text(token), "changed": .bool(isChanged)]),
             text: "account: \(name)\n\(text)"
         )
+        if isRotation, hasAccountChanged { adviseNewSecret(afterRevoking: answer) }
     }
 
     /// Returns the default model of the existing configuration file `saved`, or nil if that model no longer exists.
@@ -224,6 +225,15 @@ struct NewTokenOptions: ParsableArguments {
             $0 + String(self.name.prefix { $0 != ":" }).replacing("/", with: "-") == account
         }
     }
+}
+
+/// Asks the operator to renew the cluster's secret if it lists `account`.
+private func adviseNewSecret(afterRevoking account: AccountDescription) {
+    guard account.role == "admin" else { return }
+    Terminal.printError(
+        "if the controllers have a \"cluster-secret\", replace that file with the output of 'holdfastd secret show'. "
+            + "Otherwise a restore of an older backup accepts the old token of \(account.account) again"
+    )
 }
 
 private func call<Parameters, Response>(
@@ -310,6 +320,7 @@ struct RemoveAccount: ClusterCommand {
         do {
             let answer = try await call(API.removeAccount, AccountName(name: self.name), as: .loadFromEnvironment())
             try self.output.print(message: answer, text: "removed \(answer.account)")
+            adviseNewSecret(afterRevoking: answer)
         } catch let error as LeaseClientError where error.protocolCode == "not found" {
             try self.output.print(
                 message: AccountDescription(account: self.name, changed: false),
@@ -321,16 +332,22 @@ struct RemoveAccount: ClusterCommand {
 }
 
 struct ListAccounts: ClusterCommand {
-    static let configuration = CommandConfiguration(commandName: "list", abstract: "List the accounts and their roles.")
+    static let configuration = CommandConfiguration(
+        commandName: "list",
+        abstract: "List the accounts, their roles, and their old tokens that are still valid."
+    )
 
     @OptionGroup var output: OutputOptions
 
     func execute() async throws -> Int32 {
         let answer = try await call(API.listAccounts, NoFields(), as: .loadFromEnvironment())
-        let rows = answer.accounts.map {
-            [$0.account, $0.role ?? "", $0.models?.map(\.name).joined(separator: ", ") ?? "(all)"]
+        let rows = answer.accounts.map { account in
+            let end = account.oldTokenMilliseconds.map { (Date() + Double($0) / 1_000).formatted(.iso8601) }
+            let models = account.models?.map(\.name).joined(separator: ", ") ?? "(all)"
+            return [account.account, account.role ?? "", models, end ?? ""]
         }
-        try self.output.print(message: answer, text: Terminal.table(["ACCOUNT", "ROLE", "MODELS"], rows))
+        let headings = ["ACCOUNT", "ROLE", "MODELS", "OLD TOKEN VALID UNTIL"]
+        try self.output.print(message: answer, text: Terminal.table(headings, rows))
         return ExitStatus.success
     }
 }

@@ -4,6 +4,7 @@ import Glibc
 import HoldfastAPIMessages
 import HoldfastClient
 import HoldfastCommandLineSupport
+import HoldfastFormats
 import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
@@ -42,7 +43,7 @@ struct RecoverCommand: ClusterCommand {
         abstract: "Save the state of a cluster that has lost its majority for good.",
         discussion: """
             Start all controllers that are left. This command writes the newest state among them to a backup, and changes nothing. \
-            'holdfastd restore FILE' then creates a new cluster from it.
+            Then restore it, as 'After the loss of a majority' in backups.md describes.
             """
     )
 
@@ -76,8 +77,9 @@ struct RecoverCommand: ClusterCommand {
                 the newest state is that of \(newest.connection.address), up to entry \(newest.index). What may be lost: the missing \
                 controllers can have granted and extended leases, and changed pins and accounts, after that entry. So a lease may \
                 have a holder that this state does not know, and a revoked token may work again.
-                Next, stop all holders and all controllers. Then restore \(self.file) as 'holdfastd restore --help' describes.
-                For controllers with a "cluster-secret", see 'Restore a backup' in containers.md
+                Next, stop all holders and all controllers. Then restore \(self.file); see 'After the loss of a majority' in backups.md.
+                With the secret, reuse the address \(newest.connection.address) and its peer address, with the same spelling, \
+                so that a lost controller that returns stops as soon as it reaches that address
                 """
             )
             try await newest.save(to: self.file, self.output)

@@ -16,7 +16,7 @@ struct CertificatesCommand: AsyncParsableCommand {
     )
 }
 
-/// A controller's response to a call of the API group (facade) `Certificates`.
+/// A controller's response to a call of the facade `Certificates`.
 private struct ControllerCertificates: Decodable {
     struct Certificate: Decodable {
         let sha256: String

@@ -2,6 +2,7 @@ import ArgumentParser
 import FoundationEssentials
 import HoldfastClient
 import HoldfastCommandLineSupport
+import HoldfastExternalPrograms
 import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
@@ -330,8 +331,8 @@ struct Revoke: ClusterCommand {
         return try self.options.print(result, done: "revoked")
     }
 
-    /// Revokes the lease if its holder has the given name, whichever instance (process) of that holder has claimed it.
-    /// Only an operator may do this. Other accounts must name the instance.
+    /// Revokes the lease if its holder has the given name, whichever instance of that holder has claimed it. Only an
+    /// operator may do this. Other accounts must name the instance.
     private func revokeByName(_ client: LeaseClient) async throws -> LeaseResult? {
         guard self.holder != nil, self.instance == nil else { return nil }
         let requests = try self.options.lease.slots(self.slots.slots).map {
@@ -533,7 +534,8 @@ struct History: ClusterCommand {
     @OptionGroup var options: LeaseOptions
 
     func execute() async throws -> Int32 {
-        let (tenures, isIncomplete) = try await withClient { try await $0.storedHistory(self.options.lease) }
+        let history = try await withClient { try await $0.storedHistory(self.options.lease) }
+        let (tenures, isIncomplete) = (history.tenures, history.isIncomplete)
         func text(_ date: Date?) -> String { date.map { $0.formatted(.iso8601) } ?? "" }
         let json = tenures.map { tenure in
             JSONValue.members([

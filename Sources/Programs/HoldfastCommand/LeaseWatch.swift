@@ -19,9 +19,9 @@ struct Watch: ClusterCommand {
             """
     )
 
-    /// The cursor (the position from which a watch can resume) that is printed with each line of the initial list of
-    /// leases, except the last line. A user who resumes from this cursor has received only part of the list. So the
-    /// watch then reports a gap and prints the whole list again.
+    /// The cursor that is printed with each line of the initial list of leases, except the last line. A user who
+    /// resumes from this cursor has received only part of the list. So the watch then reports a gap and prints the
+    /// whole list again.
     private static let incompleteState = WatchQuery.beginning
 
     @Argument(help: "The name of one lease. (default: all leases)")

@@ -235,8 +235,8 @@ extension LeaseClient {
 
     fileprivate static let memberChangeTimeout = Duration.seconds(20)
 
-    /// Calls a method of the API group (facade) `Members`. If the call fails and certainly had no effect, repeats it
-    /// for up to `memberChangeTimeout`.
+    /// Calls a method of the facade `Members`. If the call fails and certainly had no effect, repeats it for up to
+    /// `memberChangeTimeout`.
     @discardableResult
     fileprivate func callLeader<Parameters, Response>(
         _ method: APIMethod<Parameters, Response>,

@@ -18,8 +18,8 @@ struct ModelOptions: ParsableArguments {
     var model: String
     @OptionGroup var output: OutputOptions
 
-    /// Calls a method of the API group (facade) `Model`, and prints the result. `state` describes the model after the
-    /// call, for example "is removed".
+    /// Calls a method of the facade `Model`, and prints the result. `state` describes the model after the call, for
+    /// example "is removed".
     func call<Parameters, Response>(
         _ method: APIMethod<Parameters, Response>,
         _ parameters: Parameters,

@@ -9,6 +9,7 @@ import HoldfastCProcess
 import HoldfastClusterIdentity
 import HoldfastCommandLineSupport
 import HoldfastController
+import HoldfastSettings
 import HoldfastUtilities
 import Logging
 
@@ -129,7 +130,8 @@ struct BootstrapCommand: ParsableCommand {
 struct RestoreCommand: ParsableCommand {
     private static let warning = """
         Before you restore, stop all programs that hold leases, and stop all old controllers for good. The backup does not know the \
-        leases that were granted after it was made. So the new cluster can grant a lease that an old holder still uses.
+        leases that were granted after it was made. So the new cluster can grant a lease that an old holder still uses. \
+        Nothing needs to stop if you only test the backup at unused addresses; see 'Test a backup' in backups.md.
         """
 
     static let configuration = CommandConfiguration(
@@ -147,7 +149,7 @@ struct RestoreCommand: ParsableCommand {
     @Argument(help: "The file from 'holdfast backup', 'holdfast cluster recover' or 'holdfastd salvage'.")
     var file: String
 
-    @Flag(help: "Confirm that the old controllers and all holders are stopped.")
+    @Flag(help: "Confirm that the old controllers and all holders are stopped, or that this is only a test.")
     var yes = false
 
     @OptionGroup var cluster: NewClusterOptions

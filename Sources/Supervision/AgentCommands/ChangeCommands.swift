@@ -3,8 +3,8 @@ import HoldfastAPIMessages
 import HoldfastCommandLineSupport
 import HoldfastJSON
 
-/// A command that starts or stops workers. `holdfast` offers these commands as `engine bounce`, `engine park` and
-/// `engine resume`. `holdfast-agent` calls them `restart`, `stop` and `start`.
+/// A command that starts or stops workers. They are called `engine bounce`, `engine park` and `engine resume`. An agent
+/// also offers them as `restart`, `stop` and `start`.
 protocol ChangeCommand: AsyncParsableCommand {
     associatedtype Address: EngineAddress
 
@@ -14,10 +14,7 @@ protocol ChangeCommand: AsyncParsableCommand {
 
 struct ChangeOptions<Address: EngineAddress>: ParsableArguments {
     @Argument(
-        help: ArgumentHelp(
-            "The names of the \(Address.noun)s.\(Address.runsStack ? "" : " A prefix stands for all workers under it.")",
-            valueName: Address.noun
-        )
+        help: ArgumentHelp("The names of the workers. A prefix stands for all workers under it.", valueName: "worker")
     )
     var workers: [String] = []
 
@@ -25,66 +22,21 @@ struct ChangeOptions<Address: EngineAddress>: ParsableArguments {
 }
 
 extension ChangeCommand {
-    private static var stopsStack: Bool { Address.runsStack && Self.method == .park }
-
     package func validate() throws {
-        if self.options.workers.isEmpty, !Self.stopsStack { throw ValidationError("name at least one \(Address.noun)") }
+        if self.options.workers.isEmpty { throw ValidationError("name at least one worker") }
     }
 
     @concurrent package func run() async throws {
-        let (names, outcome) = (self.options.workers, self.options.outcome)
-        guard !names.isEmpty else { return try await self.stopStack() }
-        let before = outcome.waits ? try await outcome.progress() : nil
-        for name in names {
-            let request = EngineRequest(name: name)
-            if outcome.waits {
-                _ = try await outcome.engine.address.response(Self.method, request)
-            } else {
-                try await outcome.engine.printResponse(Self.method, request) { (_: NoFields) in
-                    "\(name) \(Self.method.confirmation(runsStack: Address.runsStack))"
-                }
-            }
-        }
-        guard let before else { return }
-        let all = try await outcome.progress().manifolds.map(\.name)
-        let workers = names.flatMap { name in all.contains(name) ? [name] : all.filter { $0.hasPrefix("\(name)/") } }
-        try await outcome.report(workers, since: before, mustStop: Self.method == .park)
+        let confirmation = [.bounce: "is being bounced", .park: "is parked"][Self.method] ?? "is resumed"
+        try await self.options.outcome.change(self.options.workers, with: Self.method, confirmation: confirmation)
     }
 
-    private func stopStack() async throws {
-        let outcome = self.options.outcome
-        // Request a report first, because this call fails with a suitable message if no agent runs.
-        _ = try await outcome.progress()
-        async let _: Void = {
-            try await ContinuousClock().sleep(for: .seconds(3))
-            let names = try await outcome.progress().manifolds.filter { $0.details?["pid"] != nil }.map(\.name)
-            if !names.isEmpty { Terminal.printError("waiting for \(names.joined(separator: ", ")) to stop") }
-        }()
-        do {
-            _ = try await outcome.engine.address.call(AgentMethod.stop.rawValue, ["wait": outcome.waits ? "yes" : "no"])
-        } catch { return try outcome.finish("\(error)", succeeded: false) }
-        try outcome.finish(outcome.waits ? "the stack has stopped" : "the stack is stopping", succeeded: true)
-    }
-}
-
-extension ChangeCommand {
     fileprivate static var abstract: String {
-        switch (Self.method, Address.runsStack) {
-        case (.bounce, false): "Restart workers and those that depend on them."
-        case (.park, false): "Stop workers and those that depend on them. They stay parked until you start them again."
-        case (_, false): "Start parked workers."
-        case (.bounce, true): "Restart programs and those that need them."
-        case (.park, true): "Stop programs and those that need them. Without a name, stop the whole stack."
-        case (_, true): "Start stopped or manual programs, and wait until they are ready or done."
+        switch Self.method {
+        case .bounce: "Restart workers and those that depend on them."
+        case .park: "Stop workers and those that depend on them. They stay parked until you start them again."
+        default: "Start parked workers."
         }
-    }
-}
-
-extension EngineMethod {
-    /// The text that a command prints after the worker's name if the command does not wait for the outcome.
-    fileprivate func confirmation(runsStack: Bool) -> String {
-        guard runsStack else { return [.bounce: "is being bounced", .park: "is parked"][self] ?? "is resumed" }
-        return [.bounce: "is restarting", .park: "is stopping"][self] ?? "is starting"
     }
 }
 
@@ -151,10 +103,14 @@ package struct ReloadCommand<Address: EngineAddress>: AsyncParsableCommand {
     @concurrent package func run() async throws {
         let before = try await self.outcome.progress()
         let summary: EngineText = try await self.outcome.engine.address.response(to: .reload)
-        let affected = try await self.outcome.progress().manifolds.filter { worker in
-            let old = before.byName[worker.name]
-            return worker.state != "parked" && (old?.generation != worker.generation || old?.state != worker.state)
-        }
+        let after = try await self.outcome.progress()
+        let removed = before.manifolds.filter { $0.hasInstance && after.failedRemovals[$0.name] != nil }
+        let affected =
+            removed
+            + after.manifolds.filter { worker in
+                let old = before.byName[worker.name]
+                return worker.state != "parked" && (old?.generation != worker.generation || old?.state != worker.state)
+            }
         try await self.outcome.report(
             self.outcome.waits ? affected.map(\.name) : [],
             since: before,
@@ -165,7 +121,7 @@ package struct ReloadCommand<Address: EngineAddress>: AsyncParsableCommand {
 }
 
 extension EngineAddress {
-    func response<Response: Decodable>(to method: AgentMethod) async throws -> Response {
-        try await JSONValue.parse(self.call(method.rawValue, [:]).result).decoded()
+    func response<Response: Decodable>(to method: AgentMethod, name: String? = nil) async throws -> Response {
+        try await JSONValue.parse(self.call(method.rawValue, ["name": name].compactMapValues(\.self)).result).decoded()
     }
 }

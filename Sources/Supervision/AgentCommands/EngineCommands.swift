@@ -1,29 +1,20 @@
 package import ArgumentParser
 import FoundationEssentials
 import Glibc
-import HoldfastAPIMessages
+package import HoldfastAPIMessages
 import HoldfastCommandLineSupport
-import HoldfastJSON
+package import HoldfastJSON
 
 /// The command `engine`, which shows and controls the workers of a running agent.
 package struct EngineCommand<Address: EngineAddress>: AsyncParsableCommand {
     /// The name and the subcommands.
     package static var configuration: CommandConfiguration {
-        let queries: [any ParsableCommand.Type] = [
-            ReportCommand<Address>.self, EngineWhy<Address>.self, EngineImpact<Address>.self,
-            EngineGraph<Address>.self, EngineTimeline<Address>.self, EngineHistory<Address.Unit>.self,
-        ]
-        guard !Address.runsStack else {
-            return CommandConfiguration(
-                commandName: "engine",
-                abstract: "Send a signal to a program, or show the order and the history of the programs.",
-                subcommands: [EngineSignal<Address>.self] + queries + [PluginsCommand<Address>.self]
-            )
-        }
-        return CommandConfiguration(
+        CommandConfiguration(
             commandName: "engine",
             abstract: "Show and control the workers.",
-            subcommands: queries + [
+            subcommands: [
+                ReportCommand<Address>.self, WhyCommand<Address>.self, EngineImpact<Address>.self,
+                EngineGraph<Address>.self, EngineTimeline<Address>.self, EngineHistory<Address.Unit>.self,
                 EngineBounce<Address>.self, EnginePark<Address>.self, EngineResume<Address>.self,
                 EngineSignal<Address>.self, EngineFail<Address>.self, PluginsCommand<Address>.self,
             ]
@@ -53,10 +44,9 @@ package protocol EngineAddress: ParsableArguments, Sendable {
 
 extension EngineAddress {
     package static var waitsForOutcomes: Bool { false }
-    static var runsStack: Bool { Unit.runsStack }
     static var noun: String { Unit.noun }
 
-    func response(_ method: EngineMethod, _ request: EngineRequest) async throws -> (
+    package func response(_ method: EngineMethod, _ request: EngineRequest) async throws -> (
         JSONValue, heading: String
     ) {
         let (result, address) = try await self.call(method.rawValue, JSONValue(encoding: request).decoded())
@@ -79,7 +69,10 @@ struct EngineOptions<Address: EngineAddress>: ParsableArguments {
     ) async throws {
         let (json, heading) = try await self.address.response(method, request)
         let response: Response = try json.decoded()
-        try self.output.print(json: json.description, text: "\(heading)\(text(response))")
+        try self.output.print(
+            json: Address.Unit.Wording.translate(json).description,
+            text: "\(heading)\(text(response))"
+        )
     }
 }
 
@@ -107,8 +100,7 @@ struct ReportCommand<Address: EngineAddress>: AsyncParsableCommand {
     static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "report",
-            abstract: "List the workers and their states.",
-            shouldDisplay: !Address.runsStack
+            abstract: "List the workers and their states."
         )
     }
 
@@ -143,8 +135,7 @@ struct PluginsCommand<Address: EngineAddress>: AsyncParsableCommand {
     static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "plugins",
-            abstract: "List the plugins, and why some of them were not loaded.",
-            shouldDisplay: !Address.runsStack
+            abstract: "List the plugins, and why some of them were not loaded."
         )
     }
 
@@ -162,12 +153,14 @@ struct PluginsCommand<Address: EngineAddress>: AsyncParsableCommand {
     }
 }
 
-struct EngineGraph<Address: EngineAddress>: AsyncParsableCommand {
+package struct EngineGraph<Address: EngineAddress>: AsyncParsableCommand {
     enum Format: String, ExpressibleByArgument, CaseIterable {
         case mermaid, dot, svg
     }
 
-    static var configuration: CommandConfiguration {
+    package init() {}
+
+    package static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "graph",
             abstract: "Draw the \(Address.noun)s with their states and dependencies. Deferred dependencies are dashed."
@@ -180,19 +173,21 @@ struct EngineGraph<Address: EngineAddress>: AsyncParsableCommand {
     @Flag(help: "Leave out the dependencies that follow from other ones.")
     var reduce = false
 
-    @Flag(help: "Also draw the healthy workers that only observe others, such as a controller's metrics.")
+    @Flag(help: "Also draw the healthy \(Address.noun)s that only observe others, such as a controller's metrics.")
     var all = false
 
-    @Flag(help: "Draw the workers under each prefix as one box.")
+    @Flag(help: "Draw the \(Address.noun)s under each prefix as one box.")
     var fold = false
 
-    @Option(help: ArgumentHelp("Draw only this worker, what it needs, and what needs it.", valueName: "worker"))
+    @Option(
+        help: ArgumentHelp("Draw only this \(Address.noun), what it needs, and what needs it.", valueName: Address.noun)
+    )
     var focus: String?
 
     @OptionGroup var address: Address
     @OptionGroup var output: FileOutput
 
-    @concurrent func run() async throws {
+    @concurrent package func run() async throws {
         let (response, _) = try await self.address.response(
             .graph,
             EngineRequest(
@@ -207,7 +202,7 @@ struct EngineGraph<Address: EngineAddress>: AsyncParsableCommand {
     }
 }
 
-struct EngineTimeline<Address: EngineAddress>: AsyncParsableCommand {
+package struct EngineTimeline<Address: EngineAddress>: AsyncParsableCommand {
     enum Format: String, ExpressibleByArgument, CaseIterable {
         case text, json, svg
     }
@@ -229,14 +224,16 @@ struct EngineTimeline<Address: EngineAddress>: AsyncParsableCommand {
         }
     }
 
-    static var configuration: CommandConfiguration {
+    package init() {}
+
+    package static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "timeline",
             abstract: "Show what the \(Address.noun)s did and when, and what the start or a restart had to wait for."
         )
     }
 
-    @Option(help: "start, last (the last bounce), whole, or a duration such as 30s, up to now. (default: start)")
+    @Option(help: "start, last (the last restart), whole, or a duration such as 30s, up to now. (default: start)")
     var window: Window?
 
     @Option(help: "text for people, json for programs, svg for a browser.")
@@ -245,7 +242,7 @@ struct EngineTimeline<Address: EngineAddress>: AsyncParsableCommand {
     @OptionGroup var address: Address
     @OptionGroup var output: FileOutput
 
-    @concurrent func run() async throws {
+    @concurrent package func run() async throws {
         let (response, heading) = try await self.address.response(
             .timeline,
             EngineRequest(
@@ -256,7 +253,7 @@ struct EngineTimeline<Address: EngineAddress>: AsyncParsableCommand {
         let text = try response.decoded(as: EngineText.self).text
         switch self.format {
         case .text: try self.output.write("\(heading)\(text)")
-        case .json: try self.output.write((response["timeline"] ?? [:]).description)
+        case .json: try self.output.write(Address.Unit.Wording.translate(response["timeline"] ?? [:]).description)
         case .svg: try self.output.write(text)
         }
     }
@@ -276,11 +273,7 @@ protocol WorkerCommand: AsyncParsableCommand {
 }
 
 struct WorkerOptions<Address: EngineAddress>: ParsableArguments {
-    @Argument(
-        help: Address.runsStack
-            ? ArgumentHelp("The name of the program.", valueName: "program")
-            : "The name of the worker, with its prefix if it has one, as in models/shop/db."
-    )
+    @Argument(help: ArgumentHelp("The full name of the \(Address.noun).", valueName: Address.noun))
     var worker: String
 
     @OptionGroup var engine: EngineOptions<Address>
@@ -312,18 +305,10 @@ package struct WhyCommand<Address: EngineAddress>: WorkerCommand {
     @OptionGroup var options: WorkerOptions<Address>
 }
 
-struct EngineWhy<Address: EngineAddress>: WorkerCommand {
-    static var configuration: CommandConfiguration {
-        var configuration = WhyCommand<Address>.configuration
-        configuration.shouldDisplay = !Address.runsStack
-        return configuration
-    }
-    static var method: EngineMethod { .why }
-    @OptionGroup var options: WorkerOptions<Address>
-}
+package struct EngineImpact<Address: EngineAddress>: WorkerCommand {
+    package init() {}
 
-struct EngineImpact<Address: EngineAddress>: WorkerCommand {
-    static var configuration: CommandConfiguration {
+    package static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "impact",
             abstract: "Show which \(Address.noun)s a restart would stop and start, and for how long. Changes nothing."
@@ -333,11 +318,13 @@ struct EngineImpact<Address: EngineAddress>: WorkerCommand {
     @OptionGroup var options: WorkerOptions<Address>
 }
 
-struct EngineSignal<Address: EngineAddress>: AsyncParsableCommand {
-    static var configuration: CommandConfiguration {
+package struct EngineSignal<Address: EngineAddress>: AsyncParsableCommand {
+    package init() {}
+
+    package static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "signal",
-            abstract: "Send a signal to \(Address.runsStack ? "a" : "a worker's external") program."
+            abstract: "Send a signal to the first process of a \(Address.noun)."
         )
     }
 
@@ -346,7 +333,7 @@ struct EngineSignal<Address: EngineAddress>: AsyncParsableCommand {
     @Argument(help: "The name of the signal, such as HUP or SIGUSR1.")
     var signal: String
 
-    @concurrent func run() async throws {
+    @concurrent package func run() async throws {
         try await self.options.engine.printResponse(
             .signal,
             EngineRequest(name: self.options.worker, signal: self.signal)

@@ -2,8 +2,25 @@ import Glibc
 import HoldfastAPIMessages
 import HoldfastCommandLineSupport
 import HoldfastJSON
+import HoldfastUtilities
 import NIOCore
 import NIOPosix
+
+/// The error for an agent that has answered this command before, but is gone now.
+package struct AgentHasStopped: Error, CustomStringConvertible {
+    package var description: String { "the agent has stopped" }
+
+    /// Throws if the error of a call shows that the agent is gone.
+    fileprivate static func check(_ error: any Error, at path: String) throws(Self) {
+        let isGone =
+            (error as? IOError).map { [ENOENT, ECONNREFUSED, ECONNRESET, EPIPE].contains($0.errnoCode) }
+            ?? (error is ChannelError)
+        if isGone, reachedSockets.withLock({ $0.contains(path) }) { throw Self() }
+    }
+}
+
+/// The sockets at which an agent has answered this process.
+private let reachedSockets = Locked<Set<String>>([])
 
 /// Calls a method of an agent's engine through the Unix socket at `path`, and returns the JSON text of the result.
 ///
@@ -20,39 +37,53 @@ package func callEngine(at path: String, owner: UInt32? = nil, _ method: String,
                 channel.eventLoop.makeCompletedFuture { try NIOAsyncChannel(wrappingChannelSynchronously: channel) }
             }
     } catch {
+        try AgentHasStopped.check(error, at: path)
         throw CommandError(
             "cannot connect to \(path) (\((error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)")): start the agent, or get access to the file"
         )
     }
     // If the response takes longer than ten seconds, close the connection. This ends the loop below.
+    let isTooSlow = Locked(false)
     let timeout = channel.channel.eventLoop.scheduleTask(in: .seconds(10)) {
-        if method != AgentMethod.stop.rawValue { channel.channel.close(promise: nil) }
+        guard method != AgentMethod.stop.rawValue else { return }
+        isTooSlow.withLock { $0 = true }
+        channel.channel.close(promise: nil)
     }
     defer { timeout.cancel() }
     var response = ByteBuffer()
-    try await channel.executeThenClose { inbound, outbound in
-        if let owner, let socket = channel.channel as? any SocketOptionProvider {
-            // The three values are the process id, the user id and the group id of the agent; see unix(7).
-            let peer: (UInt32, UInt32, UInt32) = try await socket.unsafeGetSocketOption(
-                level: .socket,
-                name: .init(rawValue: SO_PEERCRED)
-            ).get()
-            guard peer.1 == owner else { throw CommandError("\(path) leads to the agent of another user: remove it") }
+    do {
+        try await channel.executeThenClose { inbound, outbound in
+            if let owner, let socket = channel.channel as? any SocketOptionProvider {
+                // The three values are the process id, the user id and the group id of the agent; see unix(7).
+                let peer: (UInt32, UInt32, UInt32) = try await socket.unsafeGetSocketOption(
+                    level: .socket,
+                    name: .init(rawValue: SO_PEERCRED)
+                ).get()
+                guard peer.1 == owner else {
+                    throw CommandError("\(path) leads to the agent of another user: remove it")
+                }
+            }
+            let call: JSONValue = [
+                "request-id": 1, "type": "Engine", "version": 1, "request": .string(method),
+                "params": JSONValue(parameters),
+            ]
+            var request = ByteBuffer(bytes: call.serialized)
+            request.writeInteger(UInt8(ascii: "\n"))
+            try await outbound.write(request)
+            for try await bytes in inbound {
+                response.writeImmutableBuffer(bytes)
+                if response.readableBytesView.last == UInt8(ascii: "\n") { return }
+                guard response.readableBytes <= 16 << 20 else {
+                    throw CommandError("the response is larger than 16 MiB")
+                }
+            }
+            throw ChannelError.eof
         }
-        let call: JSONValue = [
-            "request-id": 1, "type": "Engine", "version": 1, "request": .string(method),
-            "params": JSONValue(parameters),
-        ]
-        var request = ByteBuffer(bytes: call.serialized)
-        request.writeInteger(UInt8(ascii: "\n"))
-        try await outbound.write(request)
-        for try await bytes in inbound {
-            response.writeImmutableBuffer(bytes)
-            if response.readableBytesView.last == UInt8(ascii: "\n") { return }
-            guard response.readableBytes <= 16 << 20 else { throw CommandError("the response is larger than 16 MiB") }
-        }
+    } catch let error where !(error is CommandError || error is CancellationError) {
+        if !isTooSlow.withLock({ $0 }) { try AgentHasStopped.check(error, at: path) }
         throw CommandError("\(path) sent no complete response: try again, and see the agent's log")
     }
+    reachedSockets.withLock { _ = $0.insert(path) }
     let message = try JSONValue.parse(response, limits: JSONLimits(maximumBytes: 17 << 20, maximumDepth: 256))
     if let error = message["error"]?.string { throw CommandError(error) }
     return (message["response"] ?? [:]).serialized

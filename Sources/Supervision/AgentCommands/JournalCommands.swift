@@ -8,10 +8,10 @@ import HoldfastSystemd
 
 /// The options that select an agent's entries in the journal.
 package protocol JournalUnit: ParsableArguments, Sendable {
+    associatedtype Wording: CommandWording = WorkerWording
+
     /// The name under which the agent logs.
     static var program: String { get }
-    /// Whether the agent is `holdfast-agent`, whose workers are all programs.
-    static var runsStack: Bool { get }
     /// The unit to show, such as `shop.service`. Nil selects all units in which the agent has run.
     var unit: String? { get }
 
@@ -21,10 +21,7 @@ package protocol JournalUnit: ParsableArguments, Sendable {
 }
 
 extension JournalUnit {
-    package static var runsStack: Bool { false }
-
-    /// The word that messages use for a worker.
-    static var noun: String { Self.runsStack ? "program" : "worker" }
+    static var noun: String { Wording.noun }
 
     package func recentLines(_ parameters: [String: String]) async throws -> RecentLines? { nil }
 }
@@ -37,9 +34,8 @@ package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
         CommandConfiguration(
             commandName: "logs",
             abstract: "Show the log of \(Unit.program) on this host.",
-            discussion: Unit.runsStack
-                ? "Shows the recent lines of the nearest stack. For a service, reads the journal, which requires root or the group systemd-journal."
-                : JournalOptions<Unit>.discussion + " An agent without a journal shows its recent lines from memory."
+            discussion:
+                "Reads the journal, which requires root or the group systemd-journal. An agent that does not log there shows its recent lines from memory. JSON has one object for each line."
         )
     }
 
@@ -53,7 +49,7 @@ package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
 
     /// Prints the entries.
     @concurrent package func run() async throws {
-        let recent = try await self.recentLines(after: 0)
+        let recent = try await self.recentLines(after: nil)
         if let recent, recent.lines != nil { return try await self.print(recent) }
         // A line without a final line feed, such as a progress bar, is not in the journal yet, so read such lines from
         // the agent. Ignore errors, because the agent can end while this command follows the journal.
@@ -71,9 +67,9 @@ package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
         if !self.journal.follow { try await self.print(recent) }
     }
 
-    private func recentLines(after cursor: Int) async throws -> RecentLines? {
+    private func recentLines(after cursor: Int?) async throws -> RecentLines? {
         try await self.journal.selection.recentLines(
-            ["name": self.worker, "after": "\(cursor)"].compactMapValues(\.self)
+            ["name": self.worker, "after": cursor.map { "\($0)" }].compactMapValues(\.self)
         )
     }
 
@@ -84,23 +80,28 @@ package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
                 let time = Date(timeIntervalSince1970: line.time)
                 guard time >= self.journal.since ?? time else { continue }
                 try self.journal.output.print(
-                    json: JSONValue.members([
-                        "time": .string(time.logText), "worker": .text(line.worker), "message": .string(line.message),
-                        "unfinished": line.isUnfinished.map { .bool($0) },
-                    ]).description,
+                    json: Unit.Wording.translate(
+                        .members([
+                            "time": .string(time.logText), "worker": .text(line.worker),
+                            "message": .string(line.message),
+                            "unfinished": line.isUnfinished.map { .bool($0) },
+                        ])
+                    ).description,
                     text:
                         "\(time.localText("%F %T")) \((line.isEvent == true ? nil : line.worker) ?? Unit.program): \(line.message)"
                 )
             }
             guard self.journal.follow else { return }
             try await ContinuousClock().sleep(for: .milliseconds(200))
-            next = try await self.recentLines(after: recent.cursor)
+            do { next = try await self.recentLines(after: recent.cursor) } catch is AgentHasStopped { return }
         }
     }
 }
 
-struct EngineHistory<Unit: JournalUnit>: AsyncParsableCommand {
-    static var configuration: CommandConfiguration {
+package struct EngineHistory<Unit: JournalUnit>: AsyncParsableCommand {
+    package init() {}
+
+    package static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "history",
             abstract: "Show the starts, failures and other events of a \(Unit.noun) on this host, across restarts.",
@@ -113,7 +114,7 @@ struct EngineHistory<Unit: JournalUnit>: AsyncParsableCommand {
 
     @OptionGroup var journal: JournalOptions<Unit>
 
-    @concurrent func run() async throws {
+    @concurrent package func run() async throws {
         try await self.journal.printEntries(of: self.worker, includingOutput: false) { entry in
             guard entry["EVENT"] != nil else { return nil }
             guard let generation = entry["GENERATION"], let attempt = entry["ATTEMPT"] else { return entry.message }
@@ -173,7 +174,7 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
         if !mayBeEmpty, try await JournalQuery(matching: matches).last(1, where: isSelected).isEmpty {
             Terminal.printError(
                 try await !JournalQuery(matching: [["SYSLOG_IDENTIFIER": Unit.program]]).last(1).isEmpty
-                    ? "the journal has no lines of this \(Unit.noun) or unit: check the names, for example with the command '\(Unit.runsStack ? "status" : "engine report")'"
+                    ? "the journal has no lines of this \(Unit.noun) or unit: check the names, for example with the command '\(Unit.Wording.listCommand)'"
                     : "the journal has no lines of \(Unit.program): run this on a host where it is a service of systemd, as root or in the group systemd-journal"
             )
             guard self.follow else { throw ExitCode.failure }
@@ -221,7 +222,7 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
         )
         // Indent further lines, so that they cannot be mistaken for separate entries.
         try self.output.print(
-            json: entry.json.description,
+            json: Unit.Wording.translate(entry.json).description,
             text: lines.map { String($0).replacing("\t", with: "    ").replacingControlCharacters }.joined(
                 separator: "\n    "
             )

@@ -1,27 +1,27 @@
 import ArgumentParser
-import HoldfastAPIMessages
+package import HoldfastAPIMessages
 import HoldfastCommandLineSupport
 import HoldfastJSON
 
 /// The parts of an engine's report from which a command learns the outcome of a change.
-struct WorkerProgress: Decodable {
+package struct WorkerProgress: Decodable {
     struct Input: Decodable {
         let name: String
         let kind: String
         let available: Bool
     }
 
-    struct Worker: Decodable {
-        let name: String
-        let state: String
+    package struct Worker: Decodable {
+        package let name: String
+        package let state: String
         let generation: Int
         let inputs: [Input]
-        let reason: String?
+        package let reason: String?
         let standby: Bool?
-        let details: [String: String]?
-        let lastError: String?
+        package let details: [String: String]?
+        package let lastError: String?
         let readyForMilliseconds: Int?
-        let label: String?
+        package let label: String?
         let stopError: String?
 
         var hasInstance: Bool { ["starting", "started", "ready", "stopping"].contains(self.state) }
@@ -40,27 +40,49 @@ struct WorkerProgress: Decodable {
     }
 
     let state: String
-    let manifolds: [Worker]
+    package let manifolds: [Worker]
     let byName: [String: Worker]
+    /// Why workers that the latest reload has removed did not stop cleanly, by their names.
+    let failedRemovals: [String: String]
 
-    init(from decoder: any Decoder) throws {
+    package init(from decoder: any Decoder) throws {
         struct Report: Decodable {
             let state: String
             let manifolds: [Worker]
+            let failedRemovals: [String: String]?
+
+            enum CodingKeys: String, CodingKey {
+                case state, manifolds
+                case failedRemovals = "failed-removals"
+            }
         }
         let report = try Report(from: decoder)
         (self.state, self.manifolds) = (report.state, report.manifolds)
+        self.failedRemovals = report.failedRemovals ?? [:]
         self.byName = Dictionary(report.manifolds.map { ($0.name, $0) }) { first, _ in first }
+    }
+
+    /// Returns `names`, and the workers that depend on them through inputs for which `follows` is true.
+    private func withDependents(_ names: [String], follows: (Input) -> Bool = { _ in true }) -> Set<String> {
+        var (affected, previousCount) = (Set(names), 0)
+        while affected.count > previousCount {
+            previousCount = affected.count
+            let direct = self.manifolds.filter { $0.inputs.contains { follows($0) && affected.contains($0.name) } }
+            affected.formUnion(direct.map(\.name))
+        }
+        return affected
+    }
+
+    /// Returns the ready workers that restart together with `names`.
+    func readyDependents(of names: [String]) -> [String] {
+        let affected = self.withDependents(names) { $0.kind == "required" }.subtracting(names)
+        return self.manifolds.filter { affected.contains($0.name) && $0.state == "ready" }.map(\.name)
     }
 
     /// Returns the workers that ran at the time of the `earlier` report and have stopped since. Considers only `names`
     /// and their dependents.
     func stopped(with names: [String], since earlier: WorkerProgress) -> [Worker] {
-        var (affected, previousCount) = (Set(names), 0)
-        while affected.count > previousCount {
-            previousCount = affected.count
-            affected.formUnion(self.manifolds.filter { $0.inputs.contains { affected.contains($0.name) } }.map(\.name))
-        }
+        let affected = self.withDependents(names)
         return self.manifolds.filter { worker in
             guard affected.contains(worker.name), let old = earlier.byName[worker.name]
             else { return false }
@@ -69,11 +91,14 @@ struct WorkerProgress: Decodable {
     }
 
     /// Returns whether a change to this worker has succeeded or failed, or nil while that is not known yet.
-    func outcome(of name: String, mustStop: Bool) -> Outcome? {
+    func outcome(of name: String, mustStop: Bool, wording: any CommandWording.Type) -> Outcome? {
         func outcome(_ succeeded: Bool, _ text: String) -> Outcome {
             Outcome(succeeded: succeeded, text: "\(name) \(text)")
         }
-        guard let worker = self.byName[name] else { return outcome(true, "was removed") }
+        guard let worker = self.byName[name] else {
+            return self.failedRemovals[name].map { outcome(false, "was removed, but did not stop cleanly: \($0)") }
+                ?? outcome(true, "was removed")
+        }
         let reason = worker.reason ?? worker.state
         if mustStop {
             guard worker.state != "stopping" else { return nil }
@@ -91,31 +116,53 @@ struct WorkerProgress: Decodable {
                 ? nil : outcome(true, "is ready")
         case _ where worker.standby == true: return outcome(true, reason)
         case "backing-off": return worker.lastError.map { outcome(false, "has failed, and will be tried again: \($0)") }
-        case "parked" where worker.label == "failed":
-            return outcome(false, "has failed: \(worker.lastError ?? reason)\nfor all its output, use 'logs \(name)'")
-        case "parked" where worker.label == "stopped": return outcome(false, "is stopped: use 'start \(name)'")
-        case "parked", "unknown": return outcome(false, "does not run: \(reason)")
+        case "parked": return outcome(false, wording.text(ofParked: worker))
+        case "unknown": return outcome(false, "does not run: \(reason)")
         case "waiting":
-            guard let input = worker.inputs.first(where: { $0.kind == "required" && !$0.available }),
-                let cause = self.outcome(of: input.name, mustStop: false)
+            guard let input = worker.inputs.first(where: { ["required", "after"].contains($0.kind) && !$0.available }),
+                let cause = self.outcome(of: input.name, mustStop: false, wording: wording)
             else { return nil }
-            return outcome(cause.succeeded, "waits, because \(cause.text)")
+            return outcome(cause.succeeded, "does not run yet, because \(cause.text)")
         default: return nil
         }
     }
 }
 
 /// Waits for the outcome of a change, and reports it in the command's output and exit status.
-struct OutcomeOptions<Address: EngineAddress>: ParsableArguments {
+package struct OutcomeOptions<Address: EngineAddress>: ParsableArguments {
     @Flag(help: ArgumentHelp("Do not wait for the outcome.", visibility: Address.waitsForOutcomes ? .default : .hidden))
     var noWait = false
 
     @OptionGroup var engine: EngineOptions<Address>
 
-    var waits: Bool { Address.waitsForOutcomes && !self.noWait }
+    package init() {}
 
-    func progress() async throws -> WorkerProgress {
+    package var address: Address { self.engine.address }
+
+    package var waits: Bool { Address.waitsForOutcomes && !self.noWait }
+
+    package func progress() async throws -> WorkerProgress {
         try await self.engine.address.response(.report, EngineRequest()).0.decoded()
+    }
+
+    /// Asks the agent to restart, stop or start workers, and prints the outcome.
+    ///
+    /// - Parameter confirmation: what to print after each name if the command does not wait.
+    package func change(_ names: [String], with method: EngineMethod, confirmation: String) async throws {
+        let before = self.waits ? try await self.progress() : nil
+        for name in names {
+            let request = EngineRequest(name: name)
+            if self.waits {
+                _ = try await self.address.response(method, request)
+            } else {
+                try await self.engine.printResponse(method, request) { (_: NoFields) in "\(name) \(confirmation)" }
+            }
+        }
+        guard let before else { return }
+        let all = try await self.progress().manifolds.map(\.name)
+        let workers = names.flatMap { name in all.contains(name) ? [name] : all.filter { $0.hasPrefix("\(name)/") } }
+        let dependents = method == .bounce ? before.readyDependents(of: workers) : []
+        try await self.report(workers + dependents, since: before, mustStop: method == .park)
     }
 
     /// Waits for the outcome of a change to these workers, and prints it.
@@ -130,7 +177,7 @@ struct OutcomeOptions<Address: EngineAddress>: ParsableArguments {
             let known = Set(stopped.map(\.name))
             stopped += progress.stopped(with: workers, since: before).filter { !known.contains($0.name) }
             for name in workers where outcomes[name] == nil {
-                outcomes[name] = progress.outcome(of: name, mustStop: mustStop)
+                outcomes[name] = progress.outcome(of: name, mustStop: mustStop, wording: Address.Unit.Wording.self)
             }
             guard let open = workers.first(where: { outcomes[$0] == nil }) else { break }
             if round == 30, let worker = progress.byName[open],
@@ -155,7 +202,7 @@ struct OutcomeOptions<Address: EngineAddress>: ParsableArguments {
     }
 
     /// Prints the outcome, and throws if it is a failure.
-    func finish(_ text: String, succeeded: Bool) throws {
+    package func finish(_ text: String, succeeded: Bool) throws {
         let json: JSONValue = ["succeeded": .bool(succeeded), "text": .string(text)]
         guard !succeeded else { return try self.engine.output.print(json: json.description, text: text) }
         try self.engine.output.printFailure(json: json.description, text: text)

@@ -13,28 +13,40 @@ package struct AgentStatusCommand<Address: EngineAddress>: AsyncParsableCommand 
         )
     }
 
+    @Argument(
+        help: ArgumentHelp(
+            "Show only this \(Address.noun). The exit status is then 1 unless it runs here and is ready.",
+            valueName: Address.noun
+        )
+    )
+    var name: String?
+
     @OptionGroup var options: EngineOptions<Address>
 
     package init() {}
 
     @concurrent package func run() async throws {
         let (report, _) = try await self.options.address.response(.report, EngineRequest())
-        let status: AgentStatus = try await self.options.address.response(to: .health)
-        let table = Self.table(try report.decoded(), now: Date())
+        let status: AgentStatus = try await self.options.address.response(to: .health, name: self.name)
+        guard status.name == self.name else {
+            throw CommandError("the running agent is older than this command, and ignores the name: restart the agent")
+        }
+        let rows = try (report["manifolds"]?.array ?? []).map {
+            (json: $0, worker: try $0.decoded(as: WorkerList.Worker.self))
+        }
+        .filter { row in self.name.map { row.worker.name == $0 } ?? Address.Unit.Wording.isListed(row.worker) }
         let json: JSONValue = [
-            "healthy": .bool(status.healthy), "text": .string(status.text), "manifolds": report["manifolds"] ?? [],
+            "healthy": .bool(status.healthy), "text": .string(status.text), "manifolds": .array(rows.map(\.json)),
         ]
+        let table = Self.table(rows.map(\.worker), now: Date())
         try self.options.output.print(
-            json: json.description,
-            text: "\(table)\n\(status.healthy ? "healthy" : "not healthy"): \(status.text)"
+            json: Address.Unit.Wording.translate(json).description,
+            text: self.name == nil ? "\(table)\n\(status.healthy ? "healthy" : "not healthy"): \(status.text)" : table
         )
         if !status.healthy { throw ExitCode.failure }
     }
 
-    private static func table(_ report: WorkerList, now: Date) -> String {
-        // `holdfast-agent` lists only the user's programs. Hide its built-in connection to the cluster while that
-        // connection works.
-        let workers = report.manifolds.filter { !(Address.runsStack && $0.origin == "built in" && $0.state == "ready") }
+    private static func table(_ workers: [WorkerList.Worker], now: Date) -> String {
         let rows = workers.map { worker in
             let since = worker.unchangedForMilliseconds.map { now - Double($0) / 1_000 }
             return [

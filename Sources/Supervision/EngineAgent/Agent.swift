@@ -80,8 +80,8 @@ extension Agent {
     }
 }
 
-/// A plugin that is compiled into an agent. The agent quarantines (keeps stopped) any of its workers that repeatedly
-/// crash the process. Reports name the plugin as the origin of these workers.
+/// A plugin that is compiled into an agent. The agent quarantines any of its workers that repeatedly crash the process.
+/// Reports name the plugin as the origin of these workers.
 public struct LinkedPlugin: Sendable {
     let name: String
     let type: any EnginePlugin.Type

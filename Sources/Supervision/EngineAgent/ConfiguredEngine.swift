@@ -2,6 +2,8 @@ import ArgumentParser
 package import DependencyEngine
 import Glibc
 import HoldfastCommandLineSupport
+import HoldfastExternalPrograms
+package import HoldfastSettings
 import HoldfastSystemd
 import HoldfastUtilities
 package import Logging
@@ -10,7 +12,6 @@ import ProcessWorkers
 /// An engine together with an agent's settings and plugins. The commands `run` and `check` use it, in `holdfastd` and
 /// in other agents.
 package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
-
     package var control: EngineControl
     private let graph: @Sendable (Setting<Settings>) throws -> Graph
     private let linkedPlugins: [LinkedPlugin]
@@ -25,7 +26,6 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         linkedPlugins: [LinkedPlugin] = [],
         pluginDirectory: String?,
         loader: (any SharedObjectLoader)? = nil,
-        stack: Stack? = nil,
         protectsDeclarations: Bool = true,
         logger: Logger,
         graph: @escaping @Sendable (Setting<Settings>) throws -> Graph
@@ -35,14 +35,13 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
             control.faults = await FaultHistory(
                 directory: stateDirectory,
                 engine: engine,
-                runsStack: stack != nil,
+                wording: control.wording,
                 logger: logger
             )
         }
         control.plugins = pluginDirectory.map {
             ExternalWorkers(
                 directory: $0,
-                stack: stack,
                 protectsDeclarations: protectsDeclarations,
                 loader: loader,
                 faults: control.faults,
@@ -54,7 +53,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
             var settings = settings
             let plugins = try self.readPlugins(addingTo: &settings)
             _ = try await self.install(settings, plugins)
-        } catch { throw ConfigurationError("\(error)") }
+        } catch { throw ConfigurationError(error.readableText) }
         for warning in self.settings.warnings { logger.warning("\(warning)") }
     }
 
@@ -84,13 +83,13 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         try await contents?.declare(beside: own, in: engine) {
             try settings.graph(of: $0.type, named: $0.name, origin: $1, latest: loaded)
         }
-        programConsole.withLock { $0 }?.align(contents?.graph.names ?? [])
+        if let contents { programConsole.withLock { $0 }?.align(contents.graph.names) }
         for name in settings.secretVariables { unsetenv(name) }
         // If no program declares a lease, leave out the worker that connects to the cluster, so that it cannot affect
         // the agent's health.
-        let unused = contents?.hasLeasedProgram == true ? nil : Resource<any ProgramLeases>.programLeases.name
-        let needed = own.filter { $0.name != unused }
-        let changes = try await engine.runner.reload(needed.adding { contents?.graph ?? Graph() }) {
+        let all = own.adding { contents?.graph ?? Graph() }
+        let cluster = Resource<any ProgramLeases>.programLeases.name
+        let changes = try await engine.runner.reload(all.needs(cluster) ? all : all.filter { $0.name != cluster }) {
             loaded.withLock { $0 = settings }
         }
         if let contents { self.control.plugins?.commit(contents) }
@@ -125,7 +124,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         let new: LoadedSettings<Settings>
         do { new = try given.keeping(postponed, of: old) } catch {
             throw ConfigurationError(
-                "restart the agent, because \(postponed.map(\.dotted).abbreviated()) cannot change while it runs, and \(error)"
+                "restart the agent, because \(postponed.map(\.dotted).abbreviated()) cannot change while it runs, and \(error.readableText)"
             )
         }
         let changed = new.keysChanged(since: old)
@@ -150,8 +149,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
                 unused.map(\.dotted)
             )
         )
-        let nothing = self.control.plugins?.stack == nil ? "no setting of the running agent" : "no program"
-        return (summary.isEmpty ? "\(nothing) has changed" : summary.joined(separator: "; "), warnings)
+        return (summary.isEmpty ? "nothing that runs has changed" : summary.joined(separator: "; "), warnings)
     }
 
     /// Implements the command `check`. `prepare` creates the engine, which does not run.
@@ -175,15 +173,19 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
                 Terminal.write(settings.table.map { "\($0.key) = \($0.value) (\($0.source))\n" }.joined())
             }
             try control.plugins?.requireAll()
-            let required = await control.engine.report().manifolds.flatMap(\.inputs).filter { $0.kind == .required }
-                .map(\.name)
+            let required = await control.engine.report().manifolds.flatMap(\.inputs).filter {
+                $0.kind.isRequiredAtStart
+            }
+            .map(\.name)
             // A missing worker causes only a warning, because another worker can still install it later.
             for name in Set(required + essentialWorkers).sorted()
             where (try? await control.engine.why(name).state) ?? .unknown == .unknown {
                 Terminal.printError("warning: no manifold of the graph provides \(name)")
             }
         } catch {
-            for line in KnownSecrets.hide(in: "\(error)").split(separator: "\n") { Terminal.printError(String(line)) }
+            for line in KnownSecrets.hide(in: error.readableText).split(separator: "\n") {
+                Terminal.printError(String(line))
+            }
             throw ExitCode(EX_CONFIG)
         }
     }

@@ -6,16 +6,15 @@ import HoldfastProcesses
 import HoldfastUtilities
 
 /// The entry point of the helper process that starts external programs for an agent. Do not call it.
-@_documentation(visibility: internal)
 @_cdecl("holdfast_run_guard_starter")
-public func runGuardStarter(socket: Int32) {
+public func _runGuardStarter(socket: Int32) {
     var starter = GuardStarter(socket: socket)
     starter.run()
     _exit(0)
 }
 
-/// The starter: a single-threaded process that forks a *guard* for each program. A guard is the process that starts the
-/// program and later ends all its processes. Forking lets all guards share most of their memory.
+/// The starter: a single-threaded process that forks a guard for each program. Forking lets all guards share most of
+/// their memory.
 ///
 /// If a guard is killed, the starter adopts the guard's processes and kills them. The starter keeps the guard's socket
 /// open until then. So when that socket closes, the agent can be sure that no process is left.

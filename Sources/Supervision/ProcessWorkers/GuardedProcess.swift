@@ -2,6 +2,7 @@ import DependencyEngine
 import FoundationEssentials
 import Glibc
 import HoldfastCWorkerGuard
+import HoldfastExternalPrograms
 import HoldfastProcesses
 import HoldfastUtilities
 import Logging
@@ -47,7 +48,7 @@ final class GuardedProcess: Sendable {
 
     let state: Watched<State>
     let permits: Permits
-    private let covered: CoveredProgram
+    private let covered: ExternalWork
     private let executable: String
     private let requests: MessageSocket
     private let log: ProgramLog
@@ -74,7 +75,7 @@ final class GuardedProcess: Sendable {
         if !permits.all.isEmpty, let problem = ProcessTree.missingCapability {
             throw ProgramError(description: problem)
         }
-        let covered = CoveredProgram(under: permits)
+        let covered = ExternalWork(under: permits)
         var hasGuard = false
         defer { if !hasGuard { covered.ended() } }
         let log = try ProgramLog(
@@ -128,7 +129,7 @@ final class GuardedProcess: Sendable {
                 }
             }
             async let logging: Void = log.write(logged, of: Self.firstProcess(in: state) ?? 0)
-            async let _: Void = ProgramDeadlines.follow(permits.all.map { $0.changes() }) {
+            async let _: Void = ProgramDeadlines.follow(permits.forPrograms.map { $0.changes() }) {
                 if let deadlines = permits.deadlines { requests.send(GuardRequest.event(.deadlines(deadlines))) }
                 reportSurvivor()
             }

@@ -19,8 +19,8 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
     private let timeToFail: Duration
     private let waitsForReady: Bool
     private let isJob: Bool
-    /// Whether the program counts as a service, because it has a probe (a health check) or a floating IP address. A
-    /// service should never end by itself. The command `lease run` uses the same rule.
+    /// Whether the program counts as a service, because it has a probe or a floating IP address. A service should never
+    /// end by itself. The command `lease run` uses the same rule.
     private let isService: Bool
     private var hasWatchdog = false
     private let process = Locked<GuardedProcess?>(nil)

@@ -1,4 +1,4 @@
-package import DependencyEngine
+import DependencyEngine
 import Glibc
 package import HoldfastProcesses
 public import Logging
@@ -75,7 +75,7 @@ public struct Program: Sendable {
     /// function must shut the engine down.
     package var onExit: (@Sendable (Int32) throws -> Void)?
     /// Waits for the program's `Permit`, such as a lease, and returns it. Nil if the program needs none.
-    package var acquirePermit: (@Sendable (PermitRequest) async throws -> any Permit)?
+    package var acquirePermit: (@Sendable (PermitRequest) async throws -> any ProgramPermit)?
 
     /// Describes a program without starting it.
     public init(
@@ -203,7 +203,7 @@ public struct Program: Sendable {
 
     private func run(logLevel: Logger.Level, stopTime: Duration, outputLimit: Int?) async throws -> [UInt8] {
         try self.checkBeforeClaim()
-        func run(own permit: (any Permit)?) async throws -> [UInt8] {
+        func run(own permit: (any ProgramPermit)?) async throws -> [UInt8] {
             let process = try await GuardedProcess(
                 self,
                 stopTime: stopTime,
@@ -233,7 +233,7 @@ public struct Program: Sendable {
         return try result.get()
     }
 
-    private func output(of process: GuardedProcess, own permit: (any Permit)?) async throws -> [UInt8] {
+    private func output(of process: GuardedProcess, own permit: (any ProgramPermit)?) async throws -> [UInt8] {
         async let _: Void = {
             if (try? await permit?.untilRequested()) != nil { process.requestStop() }
         }()

@@ -1,5 +1,6 @@
 package import DependencyEngine
-package import HoldfastUtilities
+package import HoldfastExternalPrograms
+import HoldfastUtilities
 
 /// The information about a program that is needed to wait for its lease.
 package struct PermitRequest: Sendable {

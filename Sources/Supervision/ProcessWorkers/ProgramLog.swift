@@ -1,5 +1,6 @@
 import DependencyEngine
 import DequeModule
+import HoldfastExternalPrograms
 import HoldfastUtilities
 import Logging
 

@@ -1,4 +1,5 @@
 import DependencyEngine
+import HoldfastExternalPrograms
 import HoldfastUtilities
 
 /// Collects the bytes of a line, and shows them if the program takes long to finish it, as with a question or a

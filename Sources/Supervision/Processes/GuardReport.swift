@@ -1,6 +1,7 @@
 import FoundationEssentials
 package import Glibc
-package import HoldfastUtilities
+package import HoldfastExternalPrograms
+import HoldfastUtilities
 
 /// A message from a supervisor (an agent or `lease run`) to the guard process that has started a program.
 package enum GuardRequest: Codable, Sendable {

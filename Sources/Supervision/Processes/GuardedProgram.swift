@@ -1,5 +1,6 @@
 import Glibc
 import HoldfastCProcess
+import HoldfastExternalPrograms
 import HoldfastUtilities
 
 /// The main logic of a guard, which is the helper process that runs one program. Starts the program, carries out the
@@ -42,6 +43,9 @@ package struct GuardedProgram {
     ) {
         holdfast_adopt_orphans()
         guard var program = GuardedProgram(launch, supervisor: supervisor) else { return }
+        // The loop can raise the guard's priority.
+        let niceness = getpriority(numericCast(PRIO_PROCESS.rawValue), 0)
+        defer { setpriority(numericCast(PRIO_PROCESS.rawValue), 0, niceness) }
         while let requests = program.next() {
             for request in requests { program.perform(request) }
             afterEvent(&program)
@@ -156,6 +160,9 @@ package struct GuardedProgram {
         self.sendSignals()
         if let deadline = self.rules.deadlines?.kill { self.address?.keep(until: deadline) }
         if self.rules.isLate, !exchange(&self.outcome.isLate, with: true) {
+            // Ask for the highest priority, so that a busy program cannot delay its own kill. Without the capability
+            // `CAP_SYS_NICE`, this usually fails.
+            setpriority(numericCast(PRIO_PROCESS.rawValue), 0, -20)
             if self.canReport { self.supervisor.send(GuardReport.late) }
             // Search for the program's processes again now, so that the newest ones are known when they must be killed.
             self.known?.requestSearch()
@@ -197,6 +204,7 @@ package struct GuardedProgram {
             for (process, signal) in self.rules.stopSignals(for: self.processes, now: .sinceBoot()) {
                 self.send(signal, to: process)
             }
+            self.rules.searchEnded(at: .sinceBoot())
             return
         }
         self.address?.beginRemoval()

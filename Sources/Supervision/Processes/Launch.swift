@@ -1,7 +1,8 @@
 import FoundationEssentials
 package import Glibc
 import HoldfastCProcess
-package import HoldfastUtilities
+package import HoldfastExternalPrograms
+import HoldfastUtilities
 
 /// Why a guard process cannot start a program or keep it running, and what to do about it.
 package struct LaunchError: Error, CustomStringConvertible {

@@ -1,5 +1,6 @@
 import Glibc
-package import HoldfastUtilities
+package import HoldfastExternalPrograms
+import HoldfastUtilities
 
 /// The options for starting, checking and stopping a service, with their validation. `lease run`, program files and
 /// `Program` all use this type.

@@ -1,5 +1,6 @@
 package import Glibc
 import HoldfastCProcess
+package import HoldfastExternalPrograms
 package import HoldfastUtilities
 
 /// Decides which processes of a program get which signal, and when. The guards of workers and of `lease run` both use
@@ -80,6 +81,7 @@ package struct StopRules {
     private var earlierOrphans: Set<pid_t> = []
     /// The processes that the latest search for targets has found.
     private var found: [Descendant] = []
+    private var previouslyFound: [Descendant] = []
     private(set) var kill: Kill?
     /// The name of a process that was still running shortly after the first one had ended without a stop request.
     private(set) var leftBehind: String?
@@ -163,7 +165,7 @@ package struct StopRules {
         // This process has adopted the orphans as direct children. Processes whose parent still runs get no signal,
         // because a server usually stops its own child processes in a certain order.
         let children = found.filter(\.isChild).map(\.id)
-        self.found = found
+        self.previouslyFound = exchange(&self.found, with: found)
         self.noteLeftovers(in: found)
         let due: [pid_t]
         if isForAll {
@@ -184,6 +186,12 @@ package struct StopRules {
         self.signalledAt = self.signalledAt ?? now
         // Also send SIGCONT, because a suspended process would not handle the stop signal.
         return due.flatMap { [($0, self.options.signal), ($0, SIGCONT)] }
+    }
+
+    /// Call this after `stopSignals`. A search ends early at `killTime`, so the report of the kill then uses the
+    /// previous search.
+    package mutating func searchEnded(at now: Uptime) {
+        if let time = self.killTime, now >= time, !self.previouslyFound.isEmpty { self.found = self.previouslyFound }
     }
 
     /// When the background jobs of a shell with a trap get the signal: after half of the time that the stop may take.

@@ -7,7 +7,7 @@ package struct APIMethod<Parameters: Codable & Sendable, Response: Codable & Sen
     package let facade: String
     package let name: String
 
-    /// The version of the facade, which is the named group of API methods that this method belongs to.
+    /// The version of the facade that this method belongs to.
     package var version: Int { 1 }
 
     init(_ facade: String, _ name: String) {

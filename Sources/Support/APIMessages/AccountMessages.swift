@@ -10,7 +10,7 @@ package struct NewAccount: Codable, Sendable, Hashable {
     package var role: String
     /// The secret with which the new account logs in. If nil, the call only checks an account that already exists.
     package var token: String?
-    /// The names of the models (separate sets of leases) that the account may use. The first one is its default model.
+    /// The names of the models that the account may use. The first one is its default model.
     package var models: [String]?
 
     package init(name: String, role: String, token: String? = nil, models: [String]? = nil) {
@@ -52,12 +52,19 @@ package struct AccountName: Codable, Sendable, Hashable {
 
 package struct AccountDescription: Codable, Sendable, Hashable {
     package var account: String
-    /// The account's role. Nil in the response to a call that removes the account.
+    /// The account's role. Release 1.0.0-rc.1 omits it in the response to a removal.
     package var role: String?
     /// The models that the account may use. Nil for administrators, who can use all models.
     package var models: [ModelDescription]?
     /// Whether the call that returned this description changed the account. Nil in the response to `Account.List`.
     package var changed: Bool?
+    /// For how many milliseconds the account's previous token stays valid. Set only in the response to `Account.List`.
+    package var oldTokenMilliseconds: UInt64?
+
+    private enum CodingKeys: String, CodingKey {
+        case account, role, models, changed
+        case oldTokenMilliseconds = "old-token-remaining-ms"
+    }
 
     package init(account: String, role: String? = nil, models: [ModelDescription]? = nil, changed: Bool? = nil) {
         self.account = account

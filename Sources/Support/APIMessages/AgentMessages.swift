@@ -1,7 +1,7 @@
-/// The API methods that an agent (a process that runs workers and programs) serves on its control socket, in addition
-/// to those of `EngineMethod`. The cluster's API does not offer them.
+/// The API methods that an agent serves on its control socket, in addition to those of `EngineMethod`. The cluster's
+/// API does not offer them.
 package enum AgentMethod: String, Sendable {
-    /// Returns an `AgentStatus`.
+    /// Returns an `AgentStatus`. The optional parameter `name` selects one worker.
     case health = "Health"
     /// Reloads the agent's configuration, and returns an `EngineText` that describes what has changed.
     case reload = "Reload"
@@ -17,7 +17,12 @@ package struct AgentStatus: Codable, Sendable {
     package let healthy: Bool
     package let text: String
 
-    package init(healthy: Bool, text: String) { (self.healthy, self.text) = (healthy, text) }
+    /// The worker that this status describes, or nil for the whole agent.
+    package let name: String?
+
+    package init(healthy: Bool, text: String, name: String? = nil) {
+        (self.healthy, self.text, self.name) = (healthy, text, name)
+    }
 }
 
 /// The recent log lines and program output that an agent keeps in memory. This is the response to `AgentMethod.logs`.

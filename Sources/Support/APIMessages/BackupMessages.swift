@@ -17,7 +17,7 @@ package struct CreatedBackup: Codable, Sendable, Hashable {
     /// The index of the last Raft log entry that the backup includes.
     package var index: UInt64
     package var term: UInt64
-    /// The UUID of the cluster's first model. A model is a separate set of leases.
+    /// The UUID of the cluster's first model.
     package var model: String
 
     package init(bytes: Int, index: UInt64, term: UInt64, model: String) {

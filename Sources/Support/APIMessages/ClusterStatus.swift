@@ -15,9 +15,8 @@ package struct ClusterStatus: Codable, Sendable, Hashable {
     package var appliedIndex: UInt64
     package var leader: MemberAddress?
     package var problem: String?
-    /// Whether the controller can grant claims; see `ControllerHealth`. Nil if the controller runs release 0.8, which
-    /// does not send this field.
-    package var canServe: Bool?
+    /// Whether the controller can grant claims; see `ControllerHealth`.
+    package var canServe: Bool
     /// Whether the controller has caught up with the leader's log, and its workers are running.
     package var isCaughtUp: Bool
     /// False for some time after the controller has crashed or stalled.

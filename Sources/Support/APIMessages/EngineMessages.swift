@@ -92,8 +92,7 @@ package struct WorkerList: Decodable, Sendable {
         package let abandoned: Int
         package let details: [String: String]?
         package let detailsMissing: String?
-        /// The worker's state as the command `status` shows it. An agent of release 0.8 sends neither this field nor
-        /// `unchangedForMilliseconds`.
+        /// The worker's state as the command `status` shows it.
         package let label: String?
         package let unchangedForMilliseconds: Int?
 

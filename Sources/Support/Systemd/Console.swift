@@ -1,5 +1,6 @@
 package import FoundationEssentials
 import Glibc
+import HoldfastExternalPrograms
 import HoldfastUtilities
 
 /// Formats log lines and program output for standard output and standard error. Also keeps the latest lines in memory
@@ -50,6 +51,7 @@ package final class Console: Sendable {
     private let cursors = Locked<[StandardStream: TerminalCursor]>([:])
     private let nameWidth = Locked(Console.ownName.count)
     private let memory = Locked(Memory())
+    private let translate = Locked<@Sendable ([String: String]) -> [String: String]> { $0 }
 
     init() {
         var (output, errors) = (stat(), stat())
@@ -128,13 +130,22 @@ package final class Console: Sendable {
         return Output(bytes: result, source: source, prefixLength: prefix.count)
     }
 
+    /// Changes the metadata that the agent's own lines show in a pipe or a file.
+    package func translateMetadata(with translate: @escaping @Sendable ([String: String]) -> [String: String]) {
+        self.translate.withLock { $0 = translate }
+    }
+
     /// Formats one of the agent's own log lines, and stores it for the command `logs`. The caller must already have
     /// hidden the secrets in it.
     func format(_ line: LogLine) -> Output {
         let (isEvent, worker) = (line.metadata["event"] != nil, line.metadata["manifold"])
         let text = line.shortText(omitting: isEvent ? Self.repeatedKeys : ["manifold", "generation", "attempt"])
         self.remember(Array(text.utf8), of: worker, isOwn: true, isEvent: isEvent, at: line.time)
-        guard self.terminals.contains(.errors) else { return Output(bytes: Array(line.text.utf8)) }
+        guard self.terminals.contains(.errors) else {
+            var line = line
+            line.metadata = self.translate.withLock { $0 }(line.metadata)
+            return Output(bytes: Array(line.text.utf8))
+        }
         // Begin the engine's messages with a carriage return, so that the message about a shutdown overwrites the ^C
         // that the terminal has printed.
         let start = line.metadata["event"] == "engine" ? "\r" : ""

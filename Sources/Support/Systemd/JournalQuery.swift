@@ -30,7 +30,7 @@ public struct JournalEntry: Sendable, Hashable {
 /// all.
 public struct JournalQuery: Sendable, Hashable {
     /// The first entry to read.
-    public enum Start: Sendable, Hashable {
+    @nonexhaustive public enum Start: Sendable, Hashable {
         /// The oldest entry.
         case beginning
         /// The next entry that will be written.

@@ -1,4 +1,5 @@
 public import FoundationEssentials
+import HoldfastExternalPrograms
 import HoldfastUtilities
 import Logging
 

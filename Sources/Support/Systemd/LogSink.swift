@@ -1,7 +1,8 @@
 internal import Dispatch
 import Glibc
 internal import HoldfastCSystemd
-package import HoldfastUtilities
+package import HoldfastExternalPrograms
+import HoldfastUtilities
 public import Logging
 import Synchronization
 
@@ -24,7 +25,7 @@ import Synchronization
 /// The output of external programs has a separate limit of the same size, so it never displaces other lines.
 public final class LogSink: Sendable {
     /// The place that a sink writes to.
-    public enum Destination: Sendable, Hashable {
+    @nonexhaustive public enum Destination: Sendable, Hashable {
         /// The systemd journal. Lines that cannot be sent there are written to standard error.
         ///
         /// libsystemd reports success even if the journal's socket does not exist. So the sink checks for the socket,

@@ -26,7 +26,7 @@ import Synchronization
 /// tests with systemd 252, 254, 257 and that of Debian unstable.
 public struct ServiceNotifier: Sendable {
     /// One piece of information for systemd.
-    public enum State: Sendable, Hashable {
+    @nonexhaustive public enum State: Sendable, Hashable {
         /// The service has started. Services that depend on it may start now.
         case ready
         /// The service has begun to stop. This starts the stop time-out: systemd ends the service if it still runs

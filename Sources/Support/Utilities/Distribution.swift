@@ -38,10 +38,6 @@ extension Distribution {
     ]
     /// Bucket bounds for the time that operations wait in the queue, in seconds.
     package static let queueSeconds: [Double] = (0..<16).map { 0.000_25 * Double(1 << $0) }
-    /// Bucket bounds for the remaining time of a lease at the moment when it is extended, in seconds.
-    package static let leaseSeconds: [Double] = [
-        0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 20, 30, 60, 120, 300,
-    ]
     /// Bucket bounds for the number of operations and reads in one batch.
     package static let batchSizes: [Double] = [
         0, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1_024, 2_048, 4_096, 8_192,

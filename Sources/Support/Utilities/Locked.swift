@@ -1,5 +1,3 @@
-import Glibc
-
 /// A value that is protected by a mutex. The mutex is not recursive. `docs/contributing/architecture.md` gives the
 /// order of nested locks.
 ///
@@ -21,20 +19,3 @@ import Glibc
 
 // `mutex` guards `state`.
 extension Locked: @unchecked Sendable where State: Sendable {}
-
-@usableFromInline struct PosixMutex: ~Copyable {
-    let pointer = UnsafeMutablePointer<pthread_mutex_t>.allocate(capacity: 1)
-
-    @usableFromInline init() {
-        let status = pthread_mutex_init(self.pointer, nil)
-        precondition(status == 0, "failed to create a mutex")
-    }
-
-    deinit {
-        pthread_mutex_destroy(self.pointer)
-        self.pointer.deallocate()
-    }
-
-    @usableFromInline func lock() { pthread_mutex_lock(self.pointer) }
-    @usableFromInline func unlock() { pthread_mutex_unlock(self.pointer) }
-}

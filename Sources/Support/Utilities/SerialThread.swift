@@ -1,5 +1,3 @@
-import Glibc
-
 /// A thread that runs closures and tasks one at a time, until the process ends. Thread-safe.
 ///
 /// Use it for work that must continue at the limit of processes. If a `DispatchQueue` or Swift's pool cannot create a
@@ -46,44 +44,4 @@ package final class SerialThread: TaskExecutor {
             for body in self.state.withLock({ exchange(&$0.work, with: []) }) { body() }
         }
     }
-}
-
-/// Runs `body` on a new thread. On Linux, tools such as `top` show its name.
-///
-/// - Returns: False if the system cannot create another thread.
-@discardableResult
-package func startThread(name: String, _ body: @escaping @Sendable () -> Void) -> Bool {
-    let start = Unmanaged.passRetained(
-        ThreadStart {
-            // Set the thread's name through /proc, because Swift's module for the C library declares neither
-            // `pthread_setname_np` nor `prctl`.
-            if let file = fopen("/proc/thread-self/comm", "we") {
-                fputs(name, file)
-                fclose(file)
-            }
-            body()
-        }
-    )
-    var thread = pthread_t()
-    let status = pthread_create(&thread, nil, runThread, start.toOpaque())
-    if status != 0 { start.release() }
-    return status == 0
-}
-
-private final class ThreadStart: Sendable {
-    let body: @Sendable () -> Void
-
-    init(body: @escaping @Sendable () -> Void) {
-        self.body = body
-    }
-}
-
-private typealias ThreadArgument = UnsafeMutableRawPointer?
-
-private func runThread(_ argument: ThreadArgument) -> UnsafeMutableRawPointer? {
-    // The system releases the memory of a detached thread when the thread ends.
-    pthread_detach(pthread_self())
-    let argument: UnsafeMutableRawPointer? = argument
-    if let argument { Unmanaged<ThreadStart>.fromOpaque(argument).takeRetainedValue().body() }
-    return nil
 }

@@ -1,5 +1,3 @@
-import Glibc
-
 /// The time since this machine booted, including the time during which it was suspended.
 ///
 /// Most code receives the time as an argument instead of reading the clock, so that tests can choose the time.
@@ -7,11 +5,7 @@ package typealias Uptime = Duration
 
 extension Duration {
     /// Returns the time since this machine booted.
-    package static func sinceBoot() -> Duration {
-        var time = timespec()
-        clock_gettime(CLOCK_BOOTTIME, &time)
-        return .seconds(time.tv_sec) + .nanoseconds(time.tv_nsec)
-    }
+    package static func sinceBoot() -> Duration { readClock(clockSinceBoot) }
 
     /// This duration in whole milliseconds, rounded towards zero.
     package var wholeMilliseconds: Int64 {

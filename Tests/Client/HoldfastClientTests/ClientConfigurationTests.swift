@@ -31,6 +31,12 @@ struct ClientConfigurationTests {
         }
     }
 
+    @Test("an interpolated string names a lease")
+    func interpolatedName() {
+        let lease: Lease = "relay-\(1)"
+        #expect(lease == Lease("relay-1"))
+    }
+
     @Test("a valid file is read, and unknown members are ignored")
     func good() throws {
         let text = try self.text().replacing("{\"", with: "{\"extra\":1,\"", maxReplacements: 1)

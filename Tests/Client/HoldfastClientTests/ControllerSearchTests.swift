@@ -21,6 +21,8 @@ private struct SearchRun {
     private(set) var dials: [ControllerSearch.Dial] = []
     private(set) var mostHandshakes = 0
     private(set) var hasGivenUp = false
+    /// How often the unanswered calls were repeated on another connection.
+    private(set) var repeats = 0
     private var handshakes = 0
     private var due: [(time: Int, event: ControllerSearch.Event)] = []
 
@@ -54,6 +56,7 @@ private struct SearchRun {
                 let answer = self.nameServer(dial, self.now)
                 self.due.append((answer.end, .lookedUp(dial, hasNewAddress: answer.isNew)))
             case .giveUp: self.hasGivenUp = true
+            case .repeatCalls: self.repeats += 1
             case .use, .stopUsing, .drop: break
             }
         }
@@ -80,6 +83,10 @@ private struct SearchRun {
     }
 
     mutating func leave() { if let current = self.search.current { self.handle(.leave(current)) } }
+
+    mutating func setSilent(_ isSilent: Bool) {
+        if let current = self.search.current { self.handle(.silenceChanged(current, isSilent: isSilent)) }
+    }
 }
 
 @Suite("How a client chooses its controller")
@@ -93,6 +100,64 @@ struct ControllerSearchTests {
         run.connect()
         run.advance(10_000)
         #expect(run.dials.count == 1 && run.search.deadline == nil)
+    }
+
+    @Test("a silent controller is used until another one has answered", arguments: Self.seeds, [false, true])
+    func silence(seed: UInt64, isShared: Bool) {
+        var run = SearchRun(isShared ? ["a"] : self.three, isShared: isShared, seed: seed) { _, _ in .answers(after: 50)
+        }
+        run.connect()
+        let silent = run.search.current
+        run.setSilent(true)
+        run.advance(40)
+        #expect(run.search.current == silent && run.repeats == 0)
+        run.advance(10_000)
+        #expect(run.dials.count == 2 && run.search.current == run.dials[1] && run.repeats == 1)
+        #expect(isShared || run.dials[1].address != silent?.address)
+    }
+
+    @Test("a controller that responds before another one is kept, and no call is repeated", arguments: Self.seeds)
+    func endOfSilence(seed: UInt64) {
+        var run = SearchRun(self.three, seed: seed) { _, _ in .answers(after: 50) }
+        run.connect()
+        run.setSilent(true)
+        run.setSilent(false)
+        run.advance(10_000)
+        #expect(run.dials.count == 2 && run.search.current == run.dials[0] && run.repeats == 0)
+    }
+
+    @Test(
+        "calls are also repeated if the client has left their controller for another reason",
+        arguments: [false, true]
+    )
+    func silenceAfterLeaving(isReportedFirst: Bool) {
+        var run = SearchRun(self.three, seed: 1) { _, _ in .answers(after: 50) }
+        run.connect()
+        if isReportedFirst { run.setSilent(true) }
+        run.leave()
+        run.connect()
+        if !isReportedFirst { run.handle(.silenceChanged(run.dials[0], isSilent: true)) }
+        #expect(run.repeats == 1 && run.dials.count == 2)
+    }
+
+    @Test("a silent controller is kept if no other one answers", arguments: [["a"], ["a", "b", "c"]])
+    func onlySilence(addresses: [String]) {
+        var run = SearchRun(addresses, seed: 1) { _, now in now == 0 ? .answers(after: 20) : .frozen }
+        run.connect()
+        run.setSilent(true)
+        run.advance(30_000)
+        #expect(run.search.current == run.dials[0] && run.repeats == 0 && run.search.deadline == nil)
+    }
+
+    @Test("silence causes at most four switches at once, and then one in two seconds", arguments: Self.seeds)
+    func limitOfSwitches(seed: UInt64) {
+        var run = SearchRun(self.three, seed: seed) { _, _ in .answers(after: 20) }
+        run.connect()
+        for _ in 0..<100 {
+            run.setSilent(true)
+            run.advance(100)
+        }
+        #expect(run.repeats == 8 && run.dials.count == 9)
     }
 
     @Test(

@@ -81,7 +81,7 @@ struct HoldingTests {
         var controllers: [FakeController] = []
         for index in 0..<2 {
             controllers.append(
-                try await FakeController.start { request, _ in
+                try await FakeController.start(answersPings: false) { request, _ in
                     let namesToken = request.params["leases"]?.array?.first?["token"] != nil
                     guard let frozenIndex = frozen.withLock({ $0 }) else {
                         if request.method == "Wait", namesToken { frozen.withLock { $0 = index } }

@@ -327,7 +327,7 @@ struct LeaseClientTests {
         }
         let client = try self.client([controller.address])
         func claim(_ id: OperationID) async throws -> String {
-            while client.retries.spend() {}
+            while client.connector.spendRetry() {}
             return try await client.claim("db", holder: "a", for: .seconds(30), operation: id, timeout: .long).outcome
                 .rawValue
         }
@@ -382,7 +382,7 @@ struct LeaseClientTests {
             return nil
         }
         let client = try self.client([controller.address])
-        while client.retries.spend() {}
+        while client.connector.spendRetry() {}
         let result = try await client.claim("db", holder: "a", for: .seconds(30), timeout: .long)
         #expect(result.outcome == .unknown)
         #expect(result.safeUntil == nil)
@@ -453,7 +453,8 @@ struct LeaseClientTests {
                 .success([
                     "id": .int(id), "role": .string(role), "term": 7, "commit-index": 12, "applied-index": 11,
                     "leader": ["id": 1, "address": "127.0.0.1:1"], "cluster-id": "c", "version": "0.1.0",
-                    "address": "127.0.0.1:1", "caught-up": true, "stable": true, "controllers": [],
+                    "address": "127.0.0.1:1", "can-serve": true, "caught-up": true, "stable": true,
+                    "controllers": [],
                 ])
             }
         }

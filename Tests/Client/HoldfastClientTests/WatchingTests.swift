@@ -1,3 +1,4 @@
+import HoldfastHolding
 import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
@@ -131,15 +132,13 @@ struct WatchingTests {
 
     @Test("the budget allows one retry for ten calls and one per second, with a reserve of 20")
     func budget() {
-        let budget = RetryBudget()
-        let start = ContinuousClock.now
+        var budget = RetryBudget()
+        let start = Duration.seconds(100)
         let first = (0..<30).count { _ in budget.spend(now: start) }
         #expect(first == 20)
         for _ in 0..<11 { budget.addCall() }
-        #expect(budget.spend(now: start))
-        #expect(!budget.spend(now: start))
-        #expect(budget.spend(now: start + .seconds(1)))
-        #expect(!budget.spend(now: start + .seconds(1)))
+        let later = [0, 0, 1, 1].map { budget.spend(now: start + .seconds($0)) }
+        #expect(later == [true, false, true, false])
     }
 
     @Test("a longer grant extends the safe time")

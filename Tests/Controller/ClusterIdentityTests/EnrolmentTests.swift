@@ -72,17 +72,14 @@ import Testing
         #expect(try mayFound(["a:1"], founders: nil) == fromBackup)
     }
 
-    @Test("an empty controller does not join a release that is incompatible, or that would not verify its address")
+    @Test("an empty controller does not join an incompatible release")
     func otherRelease() throws {
         let list = (1...3).map { ClusterController(id: $0, addresses: "host\($0):1") }
         let own = try #require(self.answer(.empty, at: 0, in: list))
         var leader = try #require(self.answer(.leader, at: 1, in: list))
-        // `nil` stands for a controller of release 0.8, which does not report its protocol versions.
-        for protocols in [9...9, nil] as [ClosedRange<UInt16>?] {
-            leader.protocols = protocols
-            let step = Enrolment.step(of: own, hasBackup: false, answers: [leader.address: leader], problems: [:])
-            #expect("\(step)".contains("upgrade the older"))
-        }
+        leader.protocols = 9...9
+        let step = Enrolment.step(of: own, hasBackup: false, answers: [leader.address: leader], problems: [:])
+        #expect("\(step)".contains("upgrade the older"))
     }
 
     @Test("each founding gets a new cluster id, and the certificate of a member does not prove the secret")

@@ -27,11 +27,22 @@ import Testing
         let history = try StartHistory(path: "/nonexistent/starts.json")
         #expect(history.own == nil, "a start that is not saved must not be sent")
         var (original, copy) = (Starts(count: 2, ids: [1, 2]), Starts(count: 1, ids: [1]))
-        #expect(history.accept(original, from: 2))
+        history.record(original, of: 2)
         for number in 0..<UInt64(starts) {
             original.append(100 + number)
             copy.append(200 + number)
         }
-        #expect(!history.accept(copy, from: 2) && history.accept(original, from: 2))
+        #expect(history.isOutdated(copy, of: 2) && !history.isOutdated(original, of: 2))
+    }
+
+    @Test("a refusal that release 1.0.0-rc.1 has stored still applies, but gets the current advice")
+    func olderRefusal() throws {
+        let file = FileManager.default.temporaryDirectory.appending(path: "\(UUID())")
+        defer { try? FileManager.default.removeItem(at: file) }
+        let text = "controller 2 must not run: its disk is an old copy, which lacks votes and leases. Empty its data"
+        let stored = #"{"own": {"count": 0, "ids": []}, "peers": {}, "acknowledged": [], "refusal": "\#(text)"}"#
+        try writePrivate(stored, to: file.path)
+        let error = #expect(throws: IdentityError.self) { try StartHistory(path: file.path) }
+        #expect(error?.code == .refused(.outdated) && error?.message.contains("Look for a copy") == true)
     }
 }

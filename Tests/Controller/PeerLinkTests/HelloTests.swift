@@ -1,4 +1,5 @@
 import HoldfastClusterIdentity
+import HoldfastFormats
 import HoldfastPeerTesting
 import HoldfastUtilities
 import NIOCore

@@ -100,7 +100,12 @@ private struct Inbox: Sendable {
     @Test("after a restart of either controller they connect again, and the newest message with a key arrives")
     func reconnection() async throws {
         let controllers = try await TestControllers(count: 3)
-        let links = [controllers.links(0), controllers.links(1)]
+        // Only the second controller opens connections. If both did, one connection could replace the other, and the
+        // message could be lost with it.
+        let links = [
+            PeerLinks(controllers.identities[0], eventLoop: Self.eventLoop, logger: .silent), controllers.links(1),
+        ]
+        controllers.servers[0].acceptPeers { links[0].accept($0, from: $1) }
         await Self.connected(links[0], links[1])
         await links[0].close()
         while links[1].isConnected(to: 1) { await Task.yield() }
@@ -111,10 +116,7 @@ private struct Inbox: Sendable {
         let first = PeerLinks(controllers.identities[0], eventLoop: Self.eventLoop, logger: .silent)
         let inbox = Inbox(first, .raft)
         controllers.servers[0].acceptPeers { first.accept($0, from: $1) }
-        first.connect()
         #expect(await inbox.next() == [Array("new".utf8)])
-        // Allow more than one reconnect. While the first controller was closing, it may have accepted another
-        // connection for a moment.
         #expect(links[1].reconnects >= 1)
         await links[1].close()
         let second = controllers.links(1)
@@ -175,23 +177,22 @@ private struct Inbox: Sendable {
     }
 
     @Test(
-        "of two connections, both controllers keep the one from the larger id, unless the peer has restarted in between",
+        "of two connections, both controllers keep the one from the larger id",
         arguments: [1, 2] as [UInt64],
-        [([1, 2], false, 2), ([2, 1], false, 2), ([2, 1], true, 1)] as [([UInt64], Bool, UInt64)]
+        [[1, 2], [2, 1]] as [[UInt64]]
     )
-    func twoConnections(own: UInt64, scene: (initiators: [UInt64], restarts: Bool, kept: UInt64)) throws {
+    func twoConnections(own: UInt64, initiators: [UInt64]) throws {
         let controllers = (1...3).map { ClusterController(id: $0, address: "127.0.0.1:\($0)") }
         let identity = try ClusterBootstrap(controllers: controllers).identities()[Int(own) - 1]
         let link = try #require(PeerLinks(identity, eventLoop: Self.eventLoop, logger: .silent).links[3 - own])
-        var hello = PeerHello(clusterID: identity.clusterID, sender: 3 - own, receiver: own)
+        let hello = PeerHello(clusterID: identity.clusterID, sender: 3 - own, receiver: own)
         var channels: [UInt64: EmbeddedChannel] = [:]
-        for initiator in scene.initiators {
+        for initiator in initiators {
             let channel = EmbeddedChannel()
             channels[initiator] = channel
             _ = link.use(channel, hello: hello, isInitiator: initiator == own) {}
-            if scene.restarts { hello.starts = Starts(count: 1, ids: [7]) }
         }
-        #expect(link.channel === channels[scene.kept])
+        #expect(link.channel === channels[2])
     }
 
     @Test("if both controllers connect at once, the one with the larger id never begins to use both connections")

@@ -1,3 +1,4 @@
+import HoldfastFormats
 import HoldfastLeases
 import HoldfastUtilities
 import Testing

@@ -28,7 +28,7 @@ extension Manifold {
 
     @Test("a name in a call means the worker of the caller's own scope, and otherwise the outer one")
     func lookups() async throws {
-        try await withEngine(self.tenants) { engine in
+        try await withTenants(self.tenants) { engine in
             let north = try await engine.value(of: .manager.under("north"))
             try await north.ready(.a, .b)
             #expect(try await north.withValue(of: .a) { $0 } == "north")
@@ -46,18 +46,18 @@ extension Manifold {
 
     @Test("a worker keeps the meaning of its names after its tenant was removed, and can no longer install")
     func removedScope() async throws {
-        try await withEngine(self.tenants) { engine in
+        try await withTenants(self.tenants) { engine in
             let north = try await engine.value(of: .manager.under("north"))
             try await north.uninstall("north")
             try await until(engine) { $0["north/a"] == nil }
             await #expect(throws: EngineError.self) { try await north.withValue(of: .a) { $0 } }
-            await #expect(throws: InstallError.notInstalled("north")) { try await north.install([.constant(.c, "")]) }
+            await #expect(throws: EngineError.removedScope("north")) { try await north.install([.constant(.c, "")]) }
         }
     }
 
     @Test("two tenants install the same prefix in their own scopes, and cannot remove the workers of others")
     func prefixes() async throws {
-        try await withEngine(self.tenants) { engine in
+        try await withTenants(self.tenants) { engine in
             for name in ["north", "south"] {
                 let own = try await engine.value(of: .manager.under(name))
                 try await own.update(prefix: "eu") { Manifold.computed(.c, needs: .a) { $0 } }
@@ -66,7 +66,7 @@ extension Manifold {
             let north = try await engine.value(of: .manager.under("north"))
             try await north.uninstall("eu")
             for name in ["eu", "south", "b"] {
-                await #expect(throws: InstallError.notInstalled("north/\(name)")) { try await north.uninstall(name) }
+                await #expect(throws: EngineError.unknownManifold("north/\(name)")) { try await north.uninstall(name) }
             }
             await #expect(throws: EngineError.self) { try await north.park("south") }
             #expect(await self.names(in: engine).filter { $0.contains("eu") } == ["south/eu/c"])
@@ -76,7 +76,7 @@ extension Manifold {
     @Test("workers that a tenant adds to itself find each other, outlast an update, and end with the tenant")
     func addedWorkers() async throws {
         let group = ResourceGroup<String>("group")
-        try await withEngine(self.tenants) { engine in
+        try await withTenants(self.tenants) { engine in
             let north = try await engine.value(of: .manager.under("north"))
             try await north.install([
                 .computed(.c, needs: .b, .all(of: group)) { "\($0) \($1)" },
@@ -94,7 +94,7 @@ extension Manifold {
     @Test("a top-level tenant whose name extends that of its neighbour does not get its values, also after an update")
     func neighbours() async throws {
         let user = Manifold.computed(.c, needs: .a) { $0 }
-        try await withEngine(self.tenants.adding { Graph(prefix: "north/eu") { user } }) { engine in
+        try await withTenants(self.tenants.adding { Graph(prefix: "north/eu") { user } }) { engine in
             #expect(try await engine.value(of: .c.under("north/eu")) == "shared a")
             #expect(try await engine.update(prefix: "north/eu") { user }.restarted.isEmpty)
             try await engine.update(prefix: "south/eu") { user }
@@ -127,7 +127,7 @@ extension Manifold {
             await journal.wait(for: "released 1")
             #expect(journal.ends.count == 2 && journal.lines.last == "released 1")
             #expect(await self.names(in: engine) == ["leader", "manager"])
-            await #expect(throws: InstallError.notInstalled("empty")) { try await engine.uninstall("empty") }
+            await #expect(throws: EngineError.unknownManifold("empty")) { try await engine.uninstall("empty") }
         }
     }
 
@@ -172,9 +172,9 @@ extension Manifold {
             lease.request()
             try await until(engine) { $0["manager"]?.generation == 2 }
             try await engine.value(of: .manager).update(prefix: "north") {}
-            await #expect(throws: InstallError.tenureEnded) { try await old.update(prefix: "north") {} }
-            await #expect(throws: InstallError.tenureEnded) { try await old.install([.constant(.a, "")]) }
-            await #expect(throws: InstallError.tenureEnded) { try await old.uninstall("north") }
+            await #expect(throws: EngineError.tenureEnded) { try await old.update(prefix: "north") {} }
+            await #expect(throws: EngineError.tenureEnded) { try await old.install([.constant(.a, "")]) }
+            await #expect(throws: EngineError.tenureEnded) { try await old.uninstall("north") }
         }
     }
 }

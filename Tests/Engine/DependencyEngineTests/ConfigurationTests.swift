@@ -21,7 +21,7 @@ import Testing
     func readiness() async throws {
         let engine = Engine(clock: ManualClock())
         let late = Manifold("late") { IdleWorker() }.readiness(.signalled(within: .seconds(-1)))
-        let error = await #expect(throws: InstallError.self) { try await engine.install([late]) }
+        let error = await #expect(throws: EngineError.self) { try await engine.install([late]) }
         #expect(error?.description.hasSuffix("its deadline of -1.0 seconds to be ready is negative") == true)
     }
 

@@ -51,11 +51,11 @@ import Testing
     func waits() async throws {
         let clock = ManualClock()
         let (handle, set) = Deferred<Int>.standalone(clock: clock)
-        let waiting = Task { try await handle.value(timeout: .seconds(5)) }
+        let waiting = Task { try await handle.value(within: .seconds(5)) }
         set(7)
         #expect(try await waiting.value == 7)
         #expect(handle.current == 7)
-        #expect(try await handle.value(timeout: .zero) == 7)
+        #expect(try await handle.value(within: .zero) == 7)
         set(nil)
         #expect(handle.current == nil)
     }
@@ -67,21 +67,21 @@ import Testing
         let journal = Journal()
         let waiting = Task {
             defer { journal.append("over") }
-            return try await handle.value(timeout: .seconds(5))
+            return try await handle.value(within: .seconds(5))
         }
         // The task may not have begun to wait yet. So advance the clock repeatedly until the wait times out.
         while journal.count("over") == 0 && !Task.isCancelled {
             clock.advance(by: .seconds(5))
             await Task.yield()
         }
-        let error = await #expect(throws: InputError.self) { try await waiting.value }
-        #expect(error?.description == "standalone was not available within 5.0 seconds")
+        let error = await #expect(throws: EngineError.self) { try await waiting.value }
+        #expect(error?.description == "standalone is not ready: it was not available within 5.0 seconds")
     }
 
     @Test("waiting for a deferred value ends when the task is cancelled")
     func cancelled() async throws {
         let (handle, _) = Deferred<Int>.standalone(clock: ManualClock())
-        let waiting = Task { try await handle.value(timeout: .seconds(5)) }
+        let waiting = Task { try await handle.value(within: .seconds(5)) }
         waiting.cancel()
         await #expect(throws: CancellationError.self) { try await waiting.value }
     }
@@ -99,14 +99,16 @@ import Testing
     func leavesNothing() async throws {
         let clock = ManualClock()
         let (handle, set) = Deferred<Int>.standalone(clock: clock)
-        let filled = Task { try await handle.value(timeout: .seconds(5)) }
-        let cancelled = Task { try await handle.value(timeout: .seconds(5)) }
-        let late = Task { try await handle.value(timeout: .seconds(3)) }
+        let filled = Task { try await handle.value(within: .seconds(5)) }
+        let cancelled = Task { try await handle.value(within: .seconds(5)) }
+        let late = Task { try await handle.value(within: .seconds(3)) }
         while handle.source.waiterCount < 3 && !Task.isCancelled { await Task.yield() }
         cancelled.cancel()
         await #expect(throws: CancellationError.self) { try await cancelled.value }
         clock.advance(by: .seconds(3))
-        await #expect(throws: InputError.timedOut("standalone", .seconds(3))) { try await late.value }
+        await #expect(
+            throws: EngineError.notReady(manifold: "standalone", cause: "it was not available within 3.0 seconds")
+        ) { try await late.value }
         set(1)
         #expect(try await filled.value == 1)
         #expect(handle.source.waiterCount == 0)
@@ -116,7 +118,7 @@ import Testing
     func passing() async throws {
         let clock = ManualClock()
         let (handle, set) = Deferred<Int>.standalone(clock: clock)
-        let waiting = Task { try await handle.value(timeout: .seconds(5)) }
+        let waiting = Task { try await handle.value(within: .seconds(5)) }
         while handle.source.waiterCount == 0 && !Task.isCancelled { await Task.yield() }
         set(7)
         set(nil)
@@ -145,7 +147,7 @@ import Testing
         }
         for _ in 0..<100 {
             let reading = Task.detached { for await _ in handle.changes() {} }
-            let waiting = Task.detached { _ = try? await handle.value(timeout: .seconds(5)) }
+            let waiting = Task.detached { _ = try? await handle.value(within: .seconds(5)) }
             await Task.yield()
             reading.cancel()
             waiting.cancel()
@@ -173,12 +175,12 @@ import Testing
         await handed.wait(for: "handed")
         let handle = try #require(handles.withLock { $0 })
         let reading = Task.detached { for await _ in handle.changes() {} }
-        let waiting = Task.detached { try await handle.value(timeout: .seconds(5)) }
+        let waiting = Task.detached { try await handle.value(within: .seconds(5)) }
         engine.shutdown()
         try await run.value
         await reading.value
-        await #expect(throws: InputError.notAvailable("a")) { try await waiting.value }
-        await #expect(throws: InputError.notAvailable("a")) { try await handle.value(timeout: .seconds(5)) }
+        await #expect(throws: EngineError.ended) { try await waiting.value }
+        await #expect(throws: EngineError.ended) { try await handle.value(within: .seconds(5)) }
     }
 
     @Test("why explains a start that waits for a deferred input, and the input ends the delay after a time-out")

@@ -133,7 +133,9 @@ private final class Canary: Sendable {
             }
             var refused = 0
             for task in tasks {
-                if case .failure(let error) = await task.result, case InstallError.duplicate = error { refused += 1 }
+                if case .failure(let error) = await task.result, case EngineError.Code.nameInUse = error {
+                    refused += 1
+                }
             }
             #expect(refused == 99)
             try await engine.ready(["same"])

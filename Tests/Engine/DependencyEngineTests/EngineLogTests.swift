@@ -115,10 +115,12 @@ import Testing
         try await run.value
         var seen: [String] = []
         for await event in events {
-            seen.append(event.kind == .engine ? event.engineState.rawValue : "\(event.kind.rawValue) \(event.manifold)")
+            seen.append(
+                event.kind == .engine ? event.engineState.rawValue : "\(event.kind.rawValue) \(event.manifold ?? "")"
+            )
         }
         #expect(
-            seen == ["running", "starting a", "ready a", "draining", "stopping", "stopping a", "stopped a", "stopped"]
+            seen == ["running", "starting a", "ready a", "stopping", "stopping a", "stopped a", "stopped"]
         )
         for await _ in engine.observe() { Issue.record("an ended engine has no events") }
     }

@@ -180,11 +180,7 @@ import Testing
             ]
         )
         let error = await #expect(throws: EngineError.self) { try await engine.run() }
-        guard case .fatal("bad", let cause)? = error else {
-            Issue.record("unexpected error: \(String(describing: error))")
-            return
-        }
-        #expect(cause is Broken)
+        #expect(error?.code == .fatal && error?.manifolds == ["bad"] && error?.underlyingError is Broken)
         #expect(journal.ends.suffix(3) == ["end c", "end b", "end a"])
     }
 
@@ -194,10 +190,7 @@ import Testing
         let policy = RestartPolicy(budget: 1, exhausted: .endEngine(code: 78))
         try await engine.install([Manifold("x") { ClosureWorker { _ in throw Broken() } }.restart(policy)])
         let error = await #expect(throws: EngineError.self) { try await engine.run() }
-        guard case .budgetSpent("x", 78, "broken")? = error else {
-            Issue.record("unexpected error: \(String(describing: error))")
-            return
-        }
+        #expect(error == .budgetSpent(manifold: "x", code: 78, lastError: "broken"))
         #expect(error?.exitStatus == 78)
     }
 
@@ -240,7 +233,7 @@ import Testing
             await #expect(throws: EngineError.self) { try await engine.fail("x", Broken()) }
             await #expect(throws: EngineError.self) { try await engine.park("x") }
             await #expect(throws: EngineError.self) { try await engine.resume("x") }
-            await #expect(throws: InstallError.self) { try await engine.uninstall("x") }
+            await #expect(throws: EngineError.self) { try await engine.uninstall("x") }
         }
     }
 
@@ -307,7 +300,7 @@ import Testing
         engine.shutdown()
         try await engine.run()
         await #expect(throws: EngineError.self) { try await engine.run() }
-        await #expect(throws: InstallError.ended) { try await engine.install([declare("late")]) }
+        await #expect(throws: EngineError.ended) { try await engine.install([declare("late")]) }
         #expect(!journal.lines.contains("run c"))
     }
 

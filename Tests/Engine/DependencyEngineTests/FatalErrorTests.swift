@@ -53,11 +53,11 @@ private struct ErrorLog: LogHandler {
         await gate.pass()
         try await engine.install([first])
         let result = await run.result
-        guard case .failure(let error) = result, case .fatal("first", let cause)? = error as? EngineError else {
+        guard case .failure(let error as EngineError) = result, let cause = error.underlyingError else {
             Issue.record("unexpected result: \(result)")
             return
         }
-        #expect("\(cause)" == "mild")
+        #expect(error.manifolds == ["first"] && "\(cause)" == "mild")
         #expect(
             await engine.fatalErrors.map(\.description) == [
                 "manifold first ended the engine: mild", "manifold second ended the engine: severe",

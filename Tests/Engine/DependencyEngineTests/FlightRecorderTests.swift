@@ -100,7 +100,7 @@ import Testing
                 },
             ]
             var configuration = EngineConfiguration(seed: 1)
-            configuration.speaksOfPrograms = isStack
+            configuration.recordsRecentLines = !isStack
             let logger = Logger.writing(to: log, level: .info)
             try await withManualEngine(manifolds, configuration: configuration, logger: logger) { engine, _ in
                 try await until(engine) { $0["x"]?.state == .backingOff }

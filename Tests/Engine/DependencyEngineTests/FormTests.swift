@@ -73,7 +73,7 @@ import Testing
             try await until(engine) { $0["a"]?.standby == true && $0["late"]?.state == .started }
             clock.advance(by: .seconds(60))
             try await until(engine) { $0["late"]?.failureCount == 1 }
-            #expect(try await engine.why("a").reason == "is a standby; waits for a flag")
+            #expect(try await engine.why("a").reason == "is a standby and waits for a flag")
         }
     }
 }

@@ -60,11 +60,11 @@ private func noting(_ journal: Journal, _ resource: Resource<String>, needs inpu
             named("database")
             named("cache")
         }
-        let expected = GraphError.notInGraph("databose", among: ["cache", "database"])
+        let expected = EngineError.unknownManifold("databose", among: ["cache", "database"])
         #expect(throws: expected) { try graph.replacing(Resource<Int>("databose"), with: 1) }
         #expect(throws: expected) { try graph.replacing(named("databose")) }
         #expect("\(expected)" == "no manifold of this graph is called databose; it has cache, database")
-        #expect("\(GraphError.notInGraph("a", among: []))".hasSuffix("it has none"))
+        #expect("\(EngineError.unknownManifold("a", among: []))".hasSuffix("it has none"))
     }
 
     @Test("a resource of a graph can be replaced with a value")
@@ -90,7 +90,7 @@ private func noting(_ journal: Journal, _ resource: Resource<String>, needs inpu
     func wrongType() async throws {
         let graph = try Graph(recordingChain(Journal())).replacing(Resource<Int>("a"), with: 1)
         let engine = Engine(clock: ManualClock())
-        await #expect(throws: InstallError.typeMismatch(name: "a", provided: "Int", needed: "String", by: "b")) {
+        await #expect(throws: EngineError.typeMismatch(name: "a", provided: "Int", needed: "String", by: "b")) {
             try await engine.install(graph)
         }
     }
@@ -107,7 +107,7 @@ private func noting(_ journal: Journal, _ resource: Resource<String>, needs inpu
         #expect(journal.count("b got one") == 1)
         engine.shutdown()
         try await run.value
-        await #expect(throws: InstallError.self) {
+        await #expect(throws: EngineError.self) {
             try await Engine {
                 named("x")
                 named("x")
@@ -156,7 +156,7 @@ private func noting(_ journal: Journal, _ resource: Resource<String>, needs inpu
     func refused() async throws {
         try await withManualEngine(recordingChain(Journal())) { engine, _ in
             try await engine.ready(.a, .b, .c)
-            await #expect(throws: InstallError.self) {
+            await #expect(throws: EngineError.self) {
                 try await engine.install([.constant(Resource("d"), 1), .constant(.a, "new")])
             }
             #expect(await engine.report().manifolds.allSatisfy { $0.generation == 1 && $0.state == .ready })

@@ -51,7 +51,7 @@ extension ResourceGroup where Value == String {
         } provides: { _ in
             1
         }.joining(.words)
-        let error = await #expect(throws: InstallError.self) { try await engine.install([member]) }
+        let error = await #expect(throws: EngineError.self) { try await engine.install([member]) }
         let text = error?.description ?? ""
         #expect(text.hasPrefix("number (DependencyEngineTests/GroupTests.swift:"))
         #expect(text.contains("uses the group words with the type Int, but its type is String"))

@@ -142,7 +142,7 @@ import Testing
         #expect(try JSONDecoder().decode(Impact.self, from: data) == impact)
         #expect(
             String(decoding: data, as: UTF8.self)
-                == #"{"emptied":[{"kind":"deferred","live":false,"name":"api","provider":"forwarder"}],"gap-ms":10,"#
+                == #"{"emptied":[{"kind":"deferred","name":"api","provider":"forwarder"}],"gap-ms":10,"#
                 + #""least":true,"name":"leader","own-gap-ms":5,"#
                 + #""starts":[[{"measured-ms":5,"name":"leader"}],"#
                 + #"[{"measured-ms":2,"name":"clock"},{"measured-ms":5,"name":"forwarder"}]],"state":"ready","#

@@ -56,7 +56,7 @@ import Testing
 
     @Test("a probed liveness without a probe is rejected")
     func missingProbe() {
-        #expect(throws: InstallError.self) { try MachineRig([declare("a").liveness(.probed())]) }
+        #expect(throws: EngineError.self) { try MachineRig([declare("a").liveness(.probed())]) }
     }
 
     @Test("the report shows an abandoned worker next to its successor")

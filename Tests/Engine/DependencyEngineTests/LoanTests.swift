@@ -1,7 +1,8 @@
-import DependencyEngine
 import DependencyEngineTesting
 import HoldfastUtilities
 import Testing
+
+@testable import DependencyEngine
 
 @Suite(.timeLimit(.minutes(5))) struct LoanTests {
     private let journal = Journal()
@@ -113,7 +114,7 @@ import Testing
                 await context.stop.wait()
             }
         }
-        try await withEngine(graph) { engine in
+        try await withTenants(graph) { engine in
             try await engine.ready(["north"])
             try await engine.install([server])
             try await until(engine) { $0["north/slow"]?.state == .stopping }
@@ -162,6 +163,42 @@ import Testing
         }
     }
 
+    @Test("a wait fails if the end of another worker shows that the value's restart waits for the caller")
+    func waitBehindOtherStop() async throws {
+        let (mayAsk, mayEnd, middle) = (FirstResult<Void>(), FirstResult<Void>(), Resource<Void>("middle"))
+        let graph = Graph {
+            Manifold.constant(self.pool, 1)
+            self.value(.a)
+            // This worker never becomes ready, so it is asked to stop without waiting for the server.
+            Manifold("middle", needs: self.pool) { _ in
+                ClosureWorker { context in
+                    await context.stop.wait()
+                    try await mayEnd.value()
+                }
+            }.readiness(.signalled)
+            Manifold("server", needs: middle.deferred, .engine) { _, engine in
+                ClosureWorker { context in
+                    await context.stop.wait()
+                    guard context.generation == 1 else { return }
+                    try await mayAsk.value()
+                    await #expect(throws: EngineError.self) { try await engine.withValue(of: .a) { _ in } }
+                }
+            }
+        }
+        try await withEngine(graph, clock: ManualClock()) { engine in
+            try await until(engine) {
+                $0["middle"]?.state == .started && $0["server"]?.state == .ready && $0["a"]?.state == .ready
+            }
+            try await engine.bounce("server")
+            try await engine.bounce(self.pool)
+            try await until(engine) { $0["a"]?.state == .waiting }
+            mayAsk.complete(.success(()))
+            while await engine.runner.checkedWaits.isEmpty { await Task.yield() }
+            mayEnd.complete(.success(()))
+            try await until(engine) { $0["server"]?.generation == 2 && $0["a"]?.state == .ready }
+        }
+    }
+
     @Test("a task that outlives a loan is treated like any other caller")
     func leftoverTask() async throws {
         try await withEngine([.constant(self.pool, 1), self.value(.a)], clock: ManualClock()) { engine in
@@ -198,7 +235,7 @@ import Testing
             while isLater, await !engine.runner.hasWaiters { try Task.checkCancellation() }
             gate.open()
             let error = await #expect(throws: EngineError.self) { try await request.value }
-            #expect(error?.description == "a is not ready: pool (started: is a standby; waits for its turn)")
+            #expect(error?.description == "a is not ready: pool (started: is a standby and waits for its turn)")
         }
     }
 

@@ -9,9 +9,8 @@ import Testing
         for batch in batches {
             do {
                 try rig.install(batch)
-            } catch InstallError.cycle(let steps) {
-                #expect(steps.allSatisfy { !$0.site.isEmpty })
-                return steps.map(\.name)
+            } catch let error as EngineError where error.code == .cycle {
+                return error.manifolds + error.manifolds.prefix(1)
             }
         }
         return nil
@@ -32,7 +31,7 @@ import Testing
     @Test("the error for a cycle contains the source location of each declaration")
     func sites() throws {
         var rig = try MachineRig([declare("a", needs: ["b"], site: "M/A.swift:3")])
-        let error = #expect(throws: InstallError.self) {
+        let error = #expect(throws: EngineError.self) {
             try rig.install([declare("b", needs: ["a"], site: "M/B.swift:9")])
         }
         #expect(
@@ -67,7 +66,7 @@ import Testing
         var rig = try MachineRig(graph)
         let count = rig.machine.nodes.count
         try rig.install([declare("x", needs: [names[29], "y"])])
-        #expect(throws: InstallError.self) { try rig.install([declare("y", needs: ["x"])]) }
+        #expect(throws: EngineError.self) { try rig.install([declare("y", needs: ["x"])]) }
         #expect(rig.machine.nodes.count == count + 2)
         #expect(rig.state("y") == .unknown)
     }
@@ -76,7 +75,7 @@ import Testing
     func types() throws {
         let provider = declare("a", outputType: Int.self)
         let user = Manifold("b", needs: Resource<String>("a").deferred) { _ in ClosureWorker { _ in } }
-        let expected = InstallError.typeMismatch(name: "a", provided: "Int", needed: "String", by: "b")
+        let expected = EngineError.typeMismatch(name: "a", provided: "Int", needed: "String", by: "b")
         #expect(throws: expected) { _ = try MachineRig([provider, user]) }
         var first = try MachineRig([user])
         #expect(throws: expected) { try first.install([provider]) }

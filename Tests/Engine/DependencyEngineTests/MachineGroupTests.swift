@@ -233,18 +233,17 @@ import Testing
         ]
         for last in all.indices {
             var rig = try MachineRig(all.indices.filter { $0 != last }.map { all[$0] })
-            let error = #expect(throws: InstallError.self) { try rig.install([all[last]]) }
-            guard case .cycle(let steps) = error else { return #expect(Bool(false), "\(String(describing: error))") }
-            #expect(steps.map(\.name) == ["a", "c", "b", "a"])
+            let error = #expect(throws: EngineError.self) { try rig.install([all[last]]) }
+            #expect(error?.code == .cycle && error?.manifolds == ["a", "c", "b"])
         }
-        #expect(throws: InstallError.self) { _ = try MachineRig([declare("a", collects: ["g"], joins: ["g"])]) }
+        #expect(throws: EngineError.self) { _ = try MachineRig([declare("a", collects: ["g"], joins: ["g"])]) }
     }
 
     @Test("a member or a user with another type than the group is rejected with both source locations")
     func types() throws {
         let member = declare("m", joins: ["g"], groupType: Int.self)
         #expect(
-            throws: InstallError.groupMismatch(
+            throws: EngineError.groupMismatch(
                 group: "g",
                 provided: "()",
                 at: "Graph/m.swift:1",
@@ -255,7 +254,7 @@ import Testing
         ) { _ = try MachineRig([member]) }
 
         let user = declare("c", collects: ["g"], groupType: Int.self)
-        let mismatch = InstallError.groupMismatch(
+        let mismatch = EngineError.groupMismatch(
             group: "g",
             provided: "Int",
             at: "Graph/c.swift:1",

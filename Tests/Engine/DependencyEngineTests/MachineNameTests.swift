@@ -7,7 +7,7 @@ import Testing
 /// Tests warnings about names that are needed but not installed.
 @Suite struct MissingNameTests {
     private func warnings(_ rig: MachineRig) -> [String] {
-        rig.events.filter { $0.kind == .warning }.map { "\($0.manifold) \($0.reason ?? "")" }.sorted()
+        rig.events.filter { $0.kind == .warning }.map { "\($0.manifold ?? "") \($0.reason ?? "")" }.sorted()
     }
 
     @Test("a tenant's empty group causes a warning if it hides an outer group with members", arguments: [false, true])

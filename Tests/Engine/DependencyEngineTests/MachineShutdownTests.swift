@@ -31,7 +31,7 @@ import Testing
         func reason(_ end: (inout MachineRig) -> Void) throws -> String? {
             var rig = try self.chain()
             end(&rig)
-            return rig.events.first { $0.kind == .engine && $0.engineState == .draining }?.reason
+            return rig.events.first { $0.kind == .engine && $0.engineState == .stopping }?.reason
         }
         #expect(try reason { $0.send(.shutdown(.graceful)) } == "a shutdown was requested")
         #expect(try reason { $0.send(.shutdown(.cancelled)) } == "the task that runs it was cancelled")
@@ -43,7 +43,7 @@ import Testing
         var rig = try self.chain(draining: .seconds(3))
         rig.send(.shutdown(.graceful))
         #expect(rig.take() == ["drain c", "drain b", "drain a"])
-        #expect(rig.machine.state == .draining)
+        #expect(rig.machine.state == .stopping)
         rig.send(.worker(rig.id("a"), generation: 1, .finishedDraining))
         #expect(rig.take() == ["retract c", "stop c"])
 

@@ -9,14 +9,14 @@ import Testing
             declare("a", readiness: .signalled(within: .seconds(10))), declare("b", needs: ["a"]),
         ])
         rig.send(.standby, from: "a")
-        #expect(rig.report["a"]?.standby == nil)
+        #expect(rig.report["a"]?.standby == false)
         rig.send(.waits(for: "a lease", onPurpose: true), from: "a")
         rig.advance(.seconds(600))
         #expect(rig.report["a"]?.standby == true && rig.state("b") == .waiting && rig.machine.isSettled)
         rig.started("a")
         rig.send(.needsTime(.seconds(30)), from: "a")
         rig.advance(.seconds(29))
-        #expect(rig.state("a") == .started && rig.report["a"]?.standby == nil)
+        #expect(rig.state("a") == .started && rig.report["a"]?.standby == false)
         rig.advance(.seconds(1))
         #expect(rig.state("a") == .stopping)
     }

@@ -60,15 +60,15 @@ import Testing
         var rig = try MachineRig([declare("a", site: "A.swift:1")])
         rig.started("a")
         _ = rig.take()
-        #expect(throws: InstallError.duplicate(name: "a", site: "B.swift:2", existing: "A.swift:1")) {
+        #expect(throws: EngineError.duplicate(name: "a", site: "B.swift:2", existing: "A.swift:1")) {
             try rig.install([declare("x"), declare("a", site: "B.swift:2")])
         }
         #expect(rig.take().isEmpty)
         #expect(rig.machine.ids["x"] == nil, "an install is all or nothing")
-        #expect(throws: InstallError.duplicate(name: "y", site: "Graph/y.swift:1", existing: "Graph/y.swift:1")) {
+        #expect(throws: EngineError.duplicate(name: "y", site: "Graph/y.swift:1", existing: "Graph/y.swift:1")) {
             try rig.install([declare("y"), declare("y")])
         }
-        let twice = InstallError.duplicate(name: "y", site: "Graph/y.swift:1", existing: "Graph/y.swift:1")
+        let twice = EngineError.duplicate(name: "y", site: "Graph/y.swift:1", existing: "Graph/y.swift:1")
         #expect(twice.description.contains("is listed twice"), "the error contains the source location only once")
     }
 
@@ -80,7 +80,7 @@ import Testing
     )
     func badName(_ name: String) throws {
         var rig = try MachineRig()
-        #expect(throws: InstallError.badName(String(name.prefix(200)), site: "here")) {
+        #expect(throws: EngineError.badName(String(name.prefix(200)), site: "here")) {
             try rig.install([declare(name, site: "here")])
         }
     }
@@ -89,7 +89,7 @@ import Testing
     func installAfterShutdown() throws {
         var rig = try MachineRig([declare("a")])
         rig.send(.shutdown(.graceful))
-        #expect(throws: InstallError.ended) { try rig.install([declare("b")]) }
+        #expect(throws: EngineError.ended) { try rig.install([declare("b")]) }
     }
 
     @Test("a dependent waits until its input signals that it is ready")

@@ -84,17 +84,17 @@ import Testing
     func refused() throws {
         var rig = try self.running()
         let before = rig.report
-        #expect(throws: InstallError.notInstalled("nobody")) {
+        #expect(throws: EngineError.unknownManifold("nobody")) {
             try rig.update(removing: ["a", "nobody"], installing: [declare("a"), declare("d")])
         }
-        #expect(throws: InstallError.duplicate(name: "b", site: "Graph/b.swift:1", existing: "Graph/b.swift:1")) {
+        #expect(throws: EngineError.duplicate(name: "b", site: "Graph/b.swift:1", existing: "Graph/b.swift:1")) {
             try rig.update(removing: ["a"], installing: [declare("a"), declare("b")])
         }
         let other = declare("a", outputType: Int.self)
-        #expect(throws: InstallError.typeMismatch(name: "a", provided: "Int", needed: "()", by: "b")) {
+        #expect(throws: EngineError.typeMismatch(name: "a", provided: "Int", needed: "()", by: "b")) {
             try rig.update(removing: ["a"], installing: [other])
         }
-        #expect(throws: InstallError.self) {
+        #expect(throws: EngineError.self) {
             try rig.update(removing: ["a"], installing: [declare("a", needs: ["c"])])
         }
         #expect(rig.take().isEmpty)
@@ -124,7 +124,7 @@ import Testing
         #expect(rig.state("b") == .waiting, "the third declaration needs x, which is not installed")
         #expect(rig.node("b").manifold?.site == "Third.swift:1")
         // `b` now needs `x`, and `c` needs `b`. If `x` needed `c`, there would be a cycle.
-        #expect(throws: InstallError.self) { try rig.install([declare("x", needs: ["c"])]) }
+        #expect(throws: EngineError.self) { try rig.install([declare("x", needs: ["c"])]) }
         try rig.install([declare("x")])
         rig.started("x", "b", "c")
         #expect(rig.state("c") == .ready)
@@ -135,11 +135,11 @@ import Testing
         var rig = try self.running()
         try rig.update(removing: ["b"], installing: [declare("b", needs: ["x"])])
         let x = declare("x", outputType: Int.self)
-        #expect(throws: InstallError.typeMismatch(name: "x", provided: "Int", needed: "()", by: "b")) {
+        #expect(throws: EngineError.typeMismatch(name: "x", provided: "Int", needed: "()", by: "b")) {
             try rig.install([x])
         }
-        #expect(throws: InstallError.self) { try rig.install([declare("x", needs: ["b"])]) }
-        #expect(throws: InstallError.self) { try rig.install([declare("b")]) }
+        #expect(throws: EngineError.self) { try rig.install([declare("x", needs: ["b"])]) }
+        #expect(throws: EngineError.self) { try rig.install([declare("b")]) }
     }
 
     @Test("uninstalling a manifold also removes a declaration that waits to replace it")
@@ -151,7 +151,7 @@ import Testing
         #expect(rig.state("c") == .unknown)
         try rig.update(removing: ["b"], installing: [declare("b")])
         try rig.update(removing: ["b"])
-        #expect(throws: InstallError.notInstalled("b")) { try rig.update(removing: ["b"]) }
+        #expect(throws: EngineError.unknownManifold("b")) { try rig.update(removing: ["b"]) }
         rig.ended("b")
         #expect(rig.state("b") == .unknown)
         #expect(rig.take().filter { $0.hasPrefix("start") }.isEmpty)
@@ -204,7 +204,7 @@ import Testing
         rig.ended("c", "b", "a")
         #expect(rig.outcome == .completed)
         #expect(!rig.take().contains { $0.hasPrefix("start") })
-        #expect(throws: InstallError.ended) { try rig.install([declare("d")]) }
+        #expect(throws: EngineError.ended) { try rig.install([declare("d")]) }
     }
 
     @Test("errors of a replaced instance are not counted for its successor")

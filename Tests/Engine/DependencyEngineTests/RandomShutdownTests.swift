@@ -31,9 +31,8 @@ private struct RandomGraph {
                 inputs.append(
                     InputEdge(
                         name: "\(provider)",
-                        kind: kind == 0 ? .deferred : kind == 1 || kind == 4 ? .required : .optional,
+                        kind: kind == 0 ? .deferred : kind == 1 ? .after : kind == 4 ? .required : .optional,
                         valueType: Void.self,
-                        isAfter: kind == 1,
                         isGroup: kind == 2
                     )
                 )
@@ -85,7 +84,7 @@ private struct RandomGraph {
                 try await withManualEngine(graph.manifolds) { engine, _ in
                     try await engine.ready(graph.manifolds.map(\.name))
                 }
-            } catch EngineError.failedStops(let problems) { failed = Set(problems.keys) }
+            } catch let error as EngineError where error.code == .failedStops { failed = Set(error.manifolds) }
             #expect(failed == graph.failing, "seed \(seed)")
             func check(_ user: Int, endsBefore provider: Int) throws {
                 let end = try #require(graph.journal.lines.firstIndex(of: "end \(user)"))

@@ -17,7 +17,7 @@ import Testing
         ]
         for (policy, word) in policies {
             var rig = try MachineRig()
-            let error = #expect(throws: InstallError.self) {
+            let error = #expect(throws: EngineError.self) {
                 try rig.install([declare("good"), declare("bad", policy: policy)])
             }
             #expect(error?.description.contains(word) == true)
@@ -37,7 +37,7 @@ import Testing
         ]
         for declaration in declarations {
             var rig = try MachineRig()
-            #expect(throws: InstallError.self) { try rig.install([declaration]) }
+            #expect(throws: EngineError.self) { try rig.install([declaration]) }
         }
     }
 

@@ -15,16 +15,16 @@ import Testing
     func secondDeclaration() async throws {
         let first = Graph(prefix: "north", fileID: "First.swift", line: 1) {}
         let engine = Engine()
-        await #expect(throws: InstallError.prefixInUse("north", declaration: "at run time (First.swift:1)")) {
+        await #expect(throws: EngineError.prefixInUse("north", declaration: "at run time (First.swift:1)")) {
             try await engine.install(first.adding { self.tenant("north") })
         }
         _ = try await engine.runner.reload(first.ofPlugin("Mail")) {}
-        let conflict = InstallError.prefixInUse("north", declaration: "by the plugin Mail (First.swift:1)")
+        let conflict = EngineError.prefixInUse("north", declaration: "by the plugin Mail (First.swift:1)")
         await #expect(throws: conflict) { try await engine.install(self.tenant("north")) }
         await #expect(throws: conflict) { try await engine.install([.constant(.a.under("north"), "")]) }
         await #expect(throws: conflict) { try await engine.update(prefix: "north") {} }
         await #expect(throws: conflict) { try await engine.uninstall("north") }
-        await #expect(throws: InstallError.self) { try await Engine { first }.uninstall("north") }
+        await #expect(throws: EngineError.self) { try await Engine { first }.uninstall("north") }
     }
 
     @Test("a tenant whose name extends that of its neighbour neither gets its values nor is removed with it")
@@ -93,7 +93,7 @@ import Testing
 
     @Test("a worker and a request can remove their own tenant")
     func ownRemoval() async throws {
-        try await withEngine(self.tenant("south"), clock: ManualClock()) { engine in
+        try await withTenants(self.tenant("south"), clock: ManualClock()) { engine in
             try await engine.update(prefix: "north") {
                 Manifold("closer") {
                     ClosureWorker { context in
@@ -216,7 +216,7 @@ import Testing
 
     @Test("the removal of a tenant leaves a worker of the same name alone")
     func sameName() async throws {
-        try await withEngine(self.tenant("a").adding { Manifold.constant(.a, "shared") }) { engine in
+        try await withTenants(self.tenant("a").adding { Manifold.constant(.a, "shared") }) { engine in
             try await engine.uninstall("a")
             #expect(await engine.report().manifolds.map(\.name) == ["a"])
         }

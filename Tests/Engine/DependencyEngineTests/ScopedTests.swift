@@ -108,7 +108,7 @@ import Testing
             (probed.readiness(.started), "never be called"),
         ]
         for (manifold, remedy) in cases {
-            let error = #expect(throws: InstallError.self) { try MachineRig([manifold]) }
+            let error = #expect(throws: EngineError.self) { try MachineRig([manifold]) }
             #expect(error?.description.contains(remedy) == true)
         }
     }

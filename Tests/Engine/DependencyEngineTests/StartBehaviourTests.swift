@@ -7,27 +7,7 @@ private final class Unique: Worker {
     func run(_ context: WorkerContext) async throws { await context.stop.wait() }
 }
 
-/// An input that reads a resource without declaring that it needs the resource.
-private struct Undeclared: Input {
-    var edges: [InputEdge] { [] }
-
-    func received(from values: InputValues) throws(InputError) -> String {
-        try Resource<String>("a").received(from: values)
-    }
-}
-
 @Suite(.timeLimit(.minutes(1))) struct StartBehaviourTests {
-    @Test("a resource that was not declared as an input is not available")
-    func undeclared() async throws {
-        let sneaky = Manifold("sneaky", needs: Undeclared()) { _ in IdleWorker() }.restart(.exact())
-        try await withManualEngine(recordingChain(Journal())) { engine, _ in
-            try await engine.ready(["a"])
-            try await engine.install([sneaky])
-            try await until(engine) { $0["sneaky"]?.state == .backingOff }
-            #expect(await engine.report()["sneaky"]?.lastError == "a is not available")
-        }
-    }
-
     @Test("the output of a manifold comes from its current worker")
     func provides() async throws {
         let journal = Journal()
@@ -126,7 +106,7 @@ private struct Undeclared: Input {
         ]
         try await withManualEngine { engine, _ in
             for one in bad {
-                await #expect(throws: InstallError.self) { try await engine.install(good + [one]) }
+                await #expect(throws: EngineError.self) { try await engine.install(good + [one]) }
                 #expect(await engine.report().manifolds.isEmpty)
             }
             try await engine.install(good)
@@ -141,11 +121,7 @@ private struct Undeclared: Input {
         let engine = Engine(clock: ManualClock())
         try await engine.install([Manifold("x") { ClosureWorker { _ in throw Verdict.fatal(particular) } }])
         let error = await #expect(throws: EngineError.self) { try await engine.run() }
-        guard case .fatal("x", let cause)? = error else {
-            Issue.record("unexpected error: \(String(describing: error))")
-            return
-        }
-        #expect(cause as? Particular === particular)
+        #expect(error?.underlyingError as? Particular === particular)
     }
 
     @Test("a worker that ignores its stop and its cancellation does not delay reports or installs")

@@ -59,7 +59,7 @@ import Testing
             try await withEngine(self.models, failing: ["models/shop/db"]) { engine in
                 let user = try await engine.value(of: .a.under("models/shop"))
                 #expect(user == "alice")
-                await #expect(throws: InstallError.self) { try await engine.value(of: Resource<Int>("models/shop/a")) }
+                await #expect(throws: EngineError.self) { try await engine.value(of: Resource<Int>("models/shop/a")) }
             }
         }
     }
@@ -131,7 +131,8 @@ import Testing
                 cancelled: .zero
             )
         }
-        try await withManualEngine(tenant.manifolds) { engine, _ in
+        try await withManualEngine { engine, _ in
+            try await engine.install(tenant)
             try await engine.ready(["shop/db"])
             await #expect(throws: EngineError.self) { try await engine.uninstall("shop") }
             #expect(await engine.report()["shop/db"]?.abandoned == 1)

@@ -53,7 +53,7 @@ import Testing
         let waiting = Task { try await clock.sleepers(atLeast: 1) }
         waiting.cancel()
         await #expect(throws: CancellationError.self) { try await waiting.value }
-        await #expect(throws: EngineError.self) { try await clock.sleepers(atLeast: 1, within: .zero) }
+        await #expect(throws: TestTimeout.self) { try await clock.sleepers(atLeast: 1, within: .zero) }
     }
 
     @Test("withEngine shuts the engine down and returns the result or the error of the closure")
@@ -114,13 +114,13 @@ import Testing
     @Test("a graph that cannot start fails each kind of wait with the text of why")
     func cannotStart() async throws {
         let failing = Manifold.computed(.a) { () -> String in throw Broken() }
-        let server = Manifold.computed(.b, needs: .a.deferred) { try await $0.value(timeout: .seconds(20)) }
+        let server = Manifold.computed(.b, needs: .a.deferred) { try await $0.value(within: .seconds(20)) }
         try await withEngine([failing, server], clock: ManualClock(), failing: ["a"], waitLimit: .zero) { engine in
             while try await !engine.why("b").text.contains("broken\n└─ affects b\n") { try Task.checkCancellation() }
             let expected = "last error: broken\n└─ affects b\nb: starting: waits for a"
-            let error = await #expect(throws: EngineError.self) { try await engine.ready(["b"]) }
+            let error = await #expect(throws: TestTimeout.self) { try await engine.ready(["b"]) }
             #expect(error?.description.hasSuffix(expected) == true)
-            let timeout = await #expect(throws: EngineError.self) {
+            let timeout = await #expect(throws: TestTimeout.self) {
                 try await until(engine) { _ in false }
             }
             #expect(timeout?.description.hasSuffix(expected) == true)

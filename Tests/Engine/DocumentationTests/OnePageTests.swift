@@ -26,6 +26,6 @@ import Testing
 func startsAfterMigration() async throws {
     let fake = Database()
     let graph = try shopGraph(Setting(Settings())).replacing(Resource("database"), with: fake)
-    try await withEngine(graph) { engine in try await engine.ready(["server"]) }
+    try await withEngine(graph) { engine in try await engine.ready("server") }
     #expect(await fake.isMigrated)
 }

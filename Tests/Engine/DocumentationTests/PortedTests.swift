@@ -77,7 +77,7 @@ extension Manifold {
         let after = ServiceGroup(services: [engine], gracefulShutdownSignals: [.sigterm], logger: logger)
 
         let run = Task { try await after.run() }
-        try await engine.ready(["api"])
+        try await engine.ready("api")
         await after.triggerGracefulShutdown()
         try await run.value
         await before.triggerGracefulShutdown()
@@ -86,7 +86,7 @@ extension Manifold {
     @Test("the manifold of the article for Juju runs")
     func manifolds() async throws {
         try await withEngine([.database, .indexer]) { engine in
-            try await engine.ready(["index"])
+            try await engine.ready("index")
         }
     }
 }

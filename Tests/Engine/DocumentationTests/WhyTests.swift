@@ -65,7 +65,7 @@ import Testing
                 web is not ready: database (parked: parked on request)
                 """
             let error = await #expect(throws: EngineError.self) {
-                try await engine.ready(["web"], within: .seconds(30))
+                try await engine.ready("web", within: .seconds(30))
             }
             #expect(error?.description == expected)
         }

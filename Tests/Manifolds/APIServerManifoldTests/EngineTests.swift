@@ -161,7 +161,7 @@ import Testing
         let kinds = Dictionary(uniqueKeysWithValues: edges.map { ($0.name, "\($0.kind)") })
         #expect(
             kinds == [
-                "identity": "required", "lease-manager": "deferred", "raft": "deferred", "metrics": "deferred",
+                "identity": "after", "lease-manager": "deferred", "raft": "deferred", "metrics": "deferred",
                 "cluster-reports": "deferred", "health-monitor": "deferred",
                 "operation-hub": "deferred",
             ]

@@ -40,7 +40,8 @@ import Testing
         let sources = self.sources
         try await engine.install([
             Manifold(.metrics) {
-                MetricsWorker(registry: MetricRegistry(prefix: "holdfast_"), sources: sources)
+                WorkerContext.current?.degraded("so that its metric exists")
+                return MetricsWorker(registry: MetricRegistry(prefix: "holdfast_"), sources: sources)
             } provides: {
                 $0.page
             }

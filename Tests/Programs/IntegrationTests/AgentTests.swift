@@ -90,7 +90,7 @@ import Testing
             logged 'the password has 9 letters'
             logged 'using <secret>' WORKER=cache
             systemctl reload shop
-            logged 'no setting' EVENT=reloaded
+            logged 'nothing that runs has changed' EVENT=reloaded
             get '/?worker=cache' | grep "pid: $(pgrep -f '^sleep 999').*Recent events"
             fails 1 journalctl --unit shop --grep 'swordfish|CREDENTIALS'
             fails 1 shop 2>log
@@ -103,7 +103,7 @@ import Testing
             SHOP_PASSWORD=swordfish shop &>log &
             await 'grep "using <secret>" log'
             kill -HUP $!
-            await 'grep "no setting" log'
+            await 'grep "nothing that runs has changed" log'
             pkill -KILL -f '^sleep 999'
             await 'shop engine report | grep "using <secret>"'
             fails 1 grep 'swordfish\|SHOP_PASSWORD' log

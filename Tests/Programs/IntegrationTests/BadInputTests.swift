@@ -110,7 +110,7 @@ import Testing
             (#"{"data-directory": "d", "listen": "h:1", "colour": 1}"#, "colour"),
             (#"{"data-directory": "d", "listen": "h:1", "raft": {"heartbeat-ms": -1}}"#, "heartbeat-ms"),
             (#"{"data-directory": "d", "listen": "h:1", "batch-operations": 0}"#, "batch-operations"),
-            (#"{"data-directory": "d", "listen": "h:1", "limits": {"failed-logins": 3}}"#, "failed-logins was removed"),
+            (#"{"data-directory": "d", "listen": "h:1", "limits": {"failed-logins": 3}}"#, "failed-logins"),
             (#"{"data-directory": "d", "listen": "h:1", "batch-operations": 70000}"#, "batch-operations"),
             (#"{"data-directory": "d", "listen": "h:1", "batch-bytes": 4194304}"#, "batch-bytes"),
             (#"{"data-directory": "d", "listen": "h:1", "fault-injection-append-ms": 20}"#, "fault-injection"),

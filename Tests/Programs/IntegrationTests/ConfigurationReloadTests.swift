@@ -2,6 +2,7 @@ import DependencyEngine
 import EngineAgent
 import Foundation
 import HoldfastController
+import HoldfastSettings
 import Logging
 import Testing
 

@@ -99,6 +99,26 @@ import Testing
         }
     }
 
+    @Test("a guard raises its own priority when the lease is about to end", .enabled(if: getuid() == 0, "needs root"))
+    func priority() async throws {
+        try await Shell.with { shell throws in
+            try await shell.expect(
+                """
+                # Root may lack this permission in a container.
+                [ "$(nice -n -40 nice 2>/dev/null)" = -20 ] || exit 0
+                holdfast lease run db --for 16s --grace 4s -- sh -c '
+                    trap "" TERM
+                    while :; do ps -o ni= -p $PPID >>priorities; sleep 0.1; done' &
+                trap "kill -KILL $!" EXIT
+                await '[ -s priorities ]'
+                [ $(head -n 1 priorities) = $(nice) ]
+                kill -STOP $!
+                await 'grep -e -20 priorities'
+                """
+            )
+        }
+    }
+
     @Test("a guard counts the time in which the machine was suspended", arguments: Self.supervisors)
     func suspension(supervisor: String) async throws {
         try await Shell.with { shell throws in

@@ -168,27 +168,22 @@ import Testing
                 echo 'leased: {command: ./work started, lease: db}' >>holdfast.yaml
                 agent reload
                 await 'test -s started'
-                agent engine report | grep program-leases
+                agent engine graph | grep program-leases
                 echo 'app: exec sleep 999' >holdfast.yaml
                 agent reload
                 await 'holdfast lease check db | grep free'
-                await 'agent engine report >report && ! grep program-leases report'
+                await 'agent engine graph >report && ! grep program-leases report'
                 """
             )
         }
     }
 
-    @Test(
-        "a removed option or program is a usage error that names its successor",
-        arguments: [
-            "--deadline-file f -- true", "--deadline-file=f -- true", "-- /usr/bin/holdfast-address 192.0.2.1 eth0",
-        ]
-    )
-    func removed(arguments: String) async throws {
+    @Test("a removed option is a usage error that names its successor")
+    func removed() async throws {
         try await Shell.with { shell in
-            let status = try await shell.run("holdfast lease run db \(arguments)")
+            let status = try await shell.run("holdfast lease run db --signal-all -- true")
             #expect(status == 64)
-            #expect(shell.text("output").contains(/was removed: .*--address/))
+            #expect(shell.text("output").contains(/was removed: .*--signal-to all/))
         }
     }
 

@@ -1,6 +1,7 @@
 import Foundation
 import HoldfastClient
 import HoldfastClusterIdentity
+import HoldfastFormats
 import HoldfastJSON
 import HoldfastMetricsClient
 import HoldfastRPC
@@ -24,7 +25,7 @@ extension TestCluster {
 
     /// Starts a controller that has no data yet, in a folder named after `id`. It gets the cluster's secret from the
     /// running controller `member`.
-    fileprivate func startEmpty(
+    func startEmpty(
         _ id: UInt64,
         at entry: ClusterController,
         secretOf member: UInt64,
@@ -58,11 +59,11 @@ extension TestCluster {
         try await self.waitForLog(of: id, "joined the cluster")
     }
 
-    fileprivate static func newAddresses() throws -> String {
+    static func newAddresses() throws -> String {
         try (0..<2).map { _ in "127.0.0.1:\(try reservePort())" }.joined(separator: ",")
     }
 
-    fileprivate func waitForLog(of id: UInt64, _ text: String) async throws {
+    func waitForLog(of id: UInt64, _ text: String) async throws {
         try await eventually("controller \(id) logs '\(text)'") { self.log(id).contains(text) }
     }
 
@@ -73,7 +74,7 @@ extension TestCluster {
         #expect(!self.log(id).contains("agent-failed"))
     }
 
-    fileprivate func waitForVoters(_ ids: [Int64]) async throws {
+    func waitForVoters(_ ids: [Int64]) async throws {
         do {
             try await eventually("the voters are \(ids)") {
                 let status = try JSONValue.parse(Array(await self.holdfast("status", "--format", "json").output.utf8))
@@ -199,7 +200,6 @@ extension TestCluster {
     func replaceAndMove() async throws {
         let cluster = try TestCluster()
         try await cluster.whileHolding {
-            #expect(try await cluster.holdfast("cluster", "replace", "2").errors.contains("with the secret"))
             try await cluster.kill9(2)
             try FileManager.default.removeItem(atPath: cluster.dataDirectory(2))
             try cluster.start(2)
@@ -461,6 +461,7 @@ extension TestCluster {
             try await cluster.succeed("account", "add", "app", "--role", "user", "--save", files[0])
             try await cluster.succeed("lease", "pin", "pinned")
             try await cluster.succeed("lease", "claim", "pinned", "--holder", "gone", "--for", "2s")
+            try await cluster.succeed("backup", "\(cluster.directory)/backup")
 
             // Upgrade only controller 1, and send it a request to replace (rotate) an account's token. The leader still
             // runs the previous release, and must be able to apply this change.
@@ -485,6 +486,10 @@ extension TestCluster {
                 }
             }
         }
+        // The previous release has written the state in this backup.
+        for id in 1...3 as ClosedRange<UInt64> { try await cluster.kill9(id) }
+        try await cluster.restore("\(cluster.directory)/backup")
+        #expect(try await cluster.succeed("lease", "check", "pinned").contains("gone"))
     }
 
     @Test(

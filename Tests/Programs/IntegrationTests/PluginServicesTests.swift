@@ -6,6 +6,7 @@ import Foundation
 import HoldfastClient
 import HoldfastClusterIdentity
 import HoldfastPrometheus
+import HoldfastSettings
 import HoldfastUtilities
 import Logging
 import Testing

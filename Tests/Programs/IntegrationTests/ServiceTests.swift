@@ -4,6 +4,7 @@ import HoldfastClusterIdentity
 import HoldfastController
 import HoldfastJSON
 import HoldfastRPC
+import HoldfastSettings
 import HoldfastTestSupport
 import Testing
 

@@ -22,8 +22,7 @@ fails 1 holdfast-agent status
 (cd /shop; holdfast-agent status)
 holdfast-agent restart web | grep -x 'web is ready'
 holdfast-agent status | grep -E '^build +done +[0-9:]{8} '
-fails 64 holdfast-agent engine park web 2>error
-grep "use 'stop'" error
+fails 64 holdfast-agent engine park web
 # A program with ends-stack is only a job if the run has not included it.
 fails 1 holdfast-agent run tests 2>error
 grep 'start tests' error

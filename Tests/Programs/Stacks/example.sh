@@ -2,7 +2,7 @@
 install -D -m 664 -t /stack example/*
 chown -R nobody /stack
 cd /stack
-engine() { setpriv --reuid nobody holdfast-agent engine "$@"; }
+agent() { setpriv --reuid nobody holdfast-agent "$@"; }
 setpriv --reuid nobody holdfast-agent run tests | grep 'tests.*0 of 0'
 setpriv --reuid nobody holdfast-agent 2>log &
 started web 1

@@ -28,7 +28,7 @@ ask: printf 'Delete? '; until [ -e go ]; do sleep 0.1; done; printf '\r50%%'; un
 END
 mkfifo keys
 NO_COLOR=1 TERM=xterm script --quiet --flush --return --command holdfast-agent screen <>keys >/dev/null &
-await "grep 'ask *| Delete? ' screen && holdfast-agent logs ask | grep 'ask: Delete? ' && grep ' ready: ' screen"
+await "grep 'ask *| Delete? ' screen && holdfast-agent logs ask | grep 'ask: Delete? ' && grep ' healthy: ' screen"
 touch go
 await "grep '| 50%' screen"
 touch end

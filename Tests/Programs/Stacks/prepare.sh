@@ -7,9 +7,13 @@ program() {
     echo "$2" >/etc/holdfast-agent/$1.sh
     echo "$1: {command: [sh, $1.sh]${3:+, $3}}" >/etc/holdfast-agent/$1.holdfast.yaml
 }
-engine() { holdfast-agent engine "$@"; }
-# Waits until the worker $1 is ready after $2 starts.
-started() { await "engine report | grep '^$1 .* ready  *$2 '"; }
+agent() { holdfast-agent "$@"; }
+engine() { agent engine "$@"; }
+# Waits until the program $1 is ready or done after $2 starts.
+started() {
+    await "agent status --format json | python3 -c 'import json, sys; sys.exit(not any(
+        (each[\"name\"], each[\"start-count\"]) == (\"$1\", $2) and \"ready-for-ms\" in each for each in json.load(sys.stdin)[\"programs\"]))'"
+}
 # Enters the new folder $1, and writes standard input to its stack.
 stack() { mkdir -p $1; cd $1; cat >holdfast.yaml; }
 # Checks that a command ends with the status $1.

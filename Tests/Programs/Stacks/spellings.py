@@ -103,7 +103,7 @@ def in_stack(cleanup, base, rows, stop, in_terminal):
     servers = [wait_for_server(folder) for folder, _ in rows]
     (base / "go").touch()
     def command(*arguments): return subprocess.run(["holdfast-agent", *arguments, "--format", "json"], cwd=base, capture_output=True, text=True).stdout
-    shown = {program["name"]: program["details"]["pid"] for program in json.loads(wait_for("status", lambda: command("status")))["manifolds"]}
+    shown = {program["name"]: program["details"]["pid"] for program in json.loads(wait_for("status", lambda: command("status")))["programs"]}
     failed = {line.split()[0]: line for line in json.loads(command("stop"))["text"].splitlines()}
     agent.wait()
     for (folder, row), server in zip(rows, servers):

@@ -2,10 +2,10 @@
 program web 'exec sleep 999'
 systemctl start holdfast-agent
 old=$(show MainPID holdfast-agent)
-program web 'exec sleep 999' 'lease: web, lease-seconds: 15'
-echo '{"command": ["true"], "stop-seconds": 5}' >/etc/holdfast-agent/mail.program.json
+program web 'exec sleep 999' 'signal-all: true'
+echo 'mail: {command: "true", stop-timeout: never-ever}' >/etc/holdfast-agent/mail.holdfast.yaml
 dpkg -i holdfast-agent.deb 2>errors
-for text in lease-duration NAME.holdfast.yaml stop-timeout 'keeps running'; do grep "$text" errors; done
+for text in signal-to stop-timeout 'keeps running'; do grep "$text" errors; done
 [ $(show MainPID holdfast-agent) = $old ]
 holdfast-agent status | grep '^web  *ready'
 program web 'exec sleep 999'

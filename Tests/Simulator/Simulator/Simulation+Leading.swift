@@ -1,5 +1,6 @@
 import HoldfastConsensus
 import HoldfastFlowControl
+import HoldfastFormats
 import HoldfastLeases
 import HoldfastUtilities
 

@@ -17,6 +17,8 @@ final class SimulatedProgram {
         /// A program that waits for its lease checks whether its controller still answers. `wait` is the value of
         /// `waitNumber` when the check was scheduled.
         case ping(wait: Int)
+        /// A controller has answered a ping that the connection's `SilenceDetector` has asked for.
+        case pingAnswered(ControllerSearch.Dial)
         /// The client's claim for another lease has been answered. That claim uses the same queue, `claims`, as the
         /// claim for the program's own lease.
         case otherClaimEnded
@@ -45,7 +47,7 @@ final class SimulatedProgram {
     var hasOtherClaim = false
     /// All requests that the program has attempted. The index of each attempt is part of its operation's id.
     var attempts: [LeaseHolding.Attempt] = []
-    /// The operations that have reached the network, by the number of their attempt.
+    /// The operations that the program has sent, by the number of their attempt.
     var operations: [Int: LeaseOperation] = [:]
     var wait: LeaseHolding.Wait?
     var waitNumber = 0
@@ -61,6 +63,14 @@ final class SimulatedProgram {
     var unsent: [LeaseHolding.Attempt] = []
     /// The connection of the latest attempt.
     var latestConnection: ControllerSearch.Dial?
+    var detectors: [ControllerSearch.Dial: SilenceDetector] = [:]
+    /// The unanswered attempts that may not wait, with their connections, by the number of the attempt.
+    var urgentAttempts: [Int: ControllerSearch.Dial] = [:]
+    /// The numbers of the attempts that were also sent to a second controller, and whether one of the two has answered.
+    var repeatedAttempts: [Int: Bool] = [:]
+    var retries = RetryBudget()
+    /// This controller receives the program's messages only from the virtual time `end` on.
+    var pause: (controller: Int, end: UInt64) = (0, 0)
     /// A controller that does not answer this program.
     var lostController: Int?
     var frozenUntil: UInt64 = 0
@@ -104,6 +114,8 @@ final class SimulatedProgram {
 
     /// The index of the controller that the program uses.
     var controller: Int? { self.search.current.flatMap { Int($0.address) } }
+
+    var detector: SilenceDetector? { self.search.current.flatMap { self.detectors[$0] } }
 
     var isStandby: Bool { self.standbyFor.map { self.wait == .changed(since: $0.token) } ?? false }
 
@@ -158,6 +170,7 @@ extension Simulation {
         switch event {
         case .timer(let number):
             guard number == program.timerNumber else { return }
+            self.checkSilence(program)
             self.search(program, .timer)
             try self.drive(program, .timer)
         case .search(let event):
@@ -170,14 +183,18 @@ extension Simulation {
                 inSessionOf: program
             )
         case .reply(let id, let reply):
-            if case .granted = reply.answer { program.hasSeenGrant = true }
             let attempt = program.attempts[Int(id.low)]
-            if !reply.answer.mayBeAppliedLater { program.openStandbyClaims.remove(attempt.number) }
+            guard let answer = self.accept(reply.answer, to: attempt, program) else { return }
+            if case .granted = answer { program.hasSeenGrant = true }
+            if !answer.mayBeAppliedLater { program.openStandbyClaims.remove(attempt.number) }
             let now = Duration.milliseconds(program.clock.reading(at: self.now))
-            program.latency.record(reply.answer, sent: attempt.sent, now: now)
+            program.latency.record(answer, sent: attempt.sent, now: now)
             program.holding.latency = program.latency.usual(now: now)
             program.holding.lastResult = program.latency.lastResult
-            try self.drive(program, .answered(attempt, reply.answer))
+            try self.drive(program, .answered(attempt, answer))
+        case .pingAnswered(let dial):
+            self.recordResponse(on: dial, program)
+            return try self.drive(program, .timer)
         case .input(let input): try self.drive(program, input)
         case .otherClaimEnded:
             program.hasOtherClaim = false
@@ -276,11 +293,12 @@ extension Simulation {
         }
         self.setDemand(program.holding.claimDemand, of: .own, program)
         if case .waiting = program.holding.claimDemand { self.report.totals[.delayedClaims] += 1 }
-        guard let deadline = program.holding.deadline ?? program.search.deadline else { return }
+        let deadlines = [program.holding.deadline, program.search.deadline, program.detector?.deadline]
+        guard let deadline = deadlines.compactMap(\.self).min() else { return }
         program.timerNumber += 1
         self.queue.schedule(
             .program(program.index, .timer(number: program.timerNumber)),
-            at: program.virtualTime(min(deadline, program.search.deadline ?? deadline))
+            at: max(program.virtualTime(deadline), self.now)
         )
     }
 
@@ -299,7 +317,7 @@ extension Simulation {
         }
     }
 
-    private func search(_ program: SimulatedProgram, _ event: ControllerSearch.Event) {
+    func search(_ program: SimulatedProgram, _ event: ControllerSearch.Event) {
         func schedule(_ event: SimulatedProgram.Event, after delay: UInt64 = 0) {
             self.queue.schedule(.program(program.index, event), at: self.arrival() + delay)
         }
@@ -313,8 +331,10 @@ extension Simulation {
             case .use(let dial):
                 for attempt in exchange(&program.unsent, with: []) {
                     program.latestConnection = dial
+                    self.beginCall(attempt, on: dial, program)
                     self.send(attempt, of: program, to: Int(dial.address) ?? 0)
                 }
+            case .repeatCalls(let silent, let other): self.repeatCalls(of: silent, on: other, program)
             case .giveUp:
                 for attempt in exchange(&program.unsent, with: []) {
                     schedule(.input(.answered(attempt, .failed("no controller answers", mayBeApplied: false))))
@@ -325,10 +345,8 @@ extension Simulation {
     }
 
     private func send(_ attempt: LeaseHolding.Attempt, of program: SimulatedProgram, to controller: Int) {
-        let client = self.clients.count + program.index
-        let id = OperationID(high: UInt64(client), low: UInt64(program.attempts.count))
+        let id = OperationID(high: UInt64(self.clients.count + program.index), low: UInt64(program.attempts.count))
         program.attempts.append(attempt)
-        guard controller != program.lostController, self.controllers[controller].isUp else { return }
         let (key, holder) = (program.key, self.holder(of: program))
         let command: LeaseCommand
         var token: FencingToken?
@@ -346,6 +364,7 @@ extension Simulation {
         case .standby(let expected):
             command = candidacy(for: HoldingTerms.standbyDuration)
             token = FencingToken(expected)
+            guard self.reaches(controller, program) else { return }
             program.standbyFor = (expected, self.now)
             program.openStandbyClaims.insert(attempt.number)
         case .claim(let duration, _):
@@ -355,6 +374,7 @@ extension Simulation {
             token = FencingToken(expected)
         case .resolve(let number):
             guard let claim = program.operations[number] else {
+                self.endCall(attempt, program)
                 return self.queue.schedule(
                     .program(program.index, .input(.answered(attempt, .notHeld))),
                     at: self.arrival()
@@ -373,10 +393,19 @@ extension Simulation {
             token: token
         )
         program.operations[attempt.number] = operation
+        self.transmit(operation, of: program, to: controller)
+    }
+
+    func transmit(_ operation: LeaseOperation, of program: SimulatedProgram, to controller: Int) {
+        guard self.reaches(controller, program) else { return }
         self.queue.schedule(
-            .request(controller, .init(client: client, operation: operation)),
-            at: self.arrival()
+            .request(controller, .init(client: self.clients.count + program.index, operation: operation)),
+            at: self.arrival(at: controller, program)
         )
+    }
+
+    func reaches(_ controller: Int, _ program: SimulatedProgram) -> Bool {
+        controller != program.lostController && self.controllers[controller].isUp
     }
 
     private func holder(of program: SimulatedProgram) -> Holder {

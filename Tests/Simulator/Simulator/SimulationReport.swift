@@ -166,6 +166,8 @@ package struct SimulationTotals: Sendable, Hashable {
         case endedOldTokens = "ends of old tokens"
         case newerEntries = "entries applied by an older release"
         case lostControllers = "controllers lost by programs"
+        case silentControllers = "silent controllers"
+        case callsRepeatedAfterSilence = "calls repeated after silence"
     }
 
     private var counts: [Counter: Int] = [:]

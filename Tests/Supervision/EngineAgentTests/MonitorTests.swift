@@ -9,18 +9,26 @@ import Testing
 @Test("only essential workers determine the health, and the page escapes their errors", arguments: [nil, ["good"]])
 func monitorPages(essential: [String]?) async throws {
     let bad = Manifold("bad") { () -> ClosureWorker in throw ConfigurationError("<script>") }
-    try await withEngine([.constant(Resource<Int>("good"), 1), bad], clock: ManualClock(), failing: ["*"]) { engine in
-        try await engine.runner.settled()
+    try await withEngine(
+        [.constant(Resource<Int>("good"), 1), bad, .job("job") {}],
+        clock: ManualClock(),
+        failing: ["*"]
+    ) { engine in
+        try await until(engine) {
+            $0["job"]?.state == .ready && $0["good"]?.state == .ready && $0["bad"]?.state == .backingOff
+        }
         let pages = MonitorPages(
             name: "shop",
-            essentialWorkers: essential,
             engine: engine,
             metrics: MetricRegistry(prefix: "")
-        )
+        ) { await engine.runner.health($0, HealthRules(essential: essential)) }
         func request(_ method: HTTPMethod, _ path: String) async -> MonitorPages.Page {
             await pages.page(for: .init(version: .http1_1, method: method, uri: path))
         }
         #expect(await request(.GET, "/health").status == (essential == nil ? .serviceUnavailable : .ok))
+        for (name, status) in [("good", 200), ("bad", 503), ("job", 503), ("nothing", 404), ("", 404)] {
+            #expect(await request(.GET, "/health/\(name)").status.code == status, "\(name)")
+        }
         #expect(await request(.POST, "/").status == .methodNotAllowed)
         let page = String(decoding: await request(.GET, "/?worker=bad").body, as: UTF8.self)
         #expect(page.contains("&lt;script&gt;") && !page.contains("<script>"))
@@ -43,8 +51,25 @@ func healthyStandby() async throws {
     ]
     try await withEngine(Graph(manifolds)) { engine in
         try await until(engine) { $0["c"]?.standby == true }
-        let health = await engine.runner.health(engine.report(), essential: nil)
+        let health = await engine.runner.health(engine.report(), HealthRules(essential: nil))
         #expect(health.isReady && health.text == "0 of 3 workers are ready, 3 on standby")
+    }
+}
+
+@Test("an agent with a degraded worker is healthy, and its status gives the reason")
+func healthyWhileDegraded() async throws {
+    let mailer = Manifold("mailer") {
+        ClosureWorker { context in
+            context.degraded("the second server is down")
+            await context.stop.wait()
+        }
+    }
+    try await withEngine([mailer]) { engine in
+        try await until(engine) { $0["mailer"]?.degraded != nil }
+        let health = await engine.runner.health(engine.report(), HealthRules(essential: nil))
+        #expect(health.isHealthy && health.isReady)
+        #expect(health.text == "1 of 1 workers are ready, 1 degraded; mailer: degraded: the second server is down")
+        #expect(try await engine.runner.health(of: "mailer").isServing)
     }
 }
 
@@ -63,7 +88,7 @@ func blockedTenant() async throws {
         try await until(engine) {
             $0["north/leader"]?.reason?.contains("controller") == true && $0["shared"]?.state == .ready
         }
-        let health = await engine.runner.health(engine.report(), essential: nil)
+        let health = await engine.runner.health(engine.report(), HealthRules(essential: nil))
         #expect(health.isReady && health.text.contains("north/leader: ") && health.text.hasSuffix("has answered"))
     }
 }
@@ -76,8 +101,8 @@ func endedWorker() async throws {
         failing: ["consumer"]
     ) { engine in
         try await until(engine) { $0["consumer"]?.state == .backingOff && $0["import"]?.state == .ready }
-        #expect(await !engine.runner.health(engine.report(), essential: nil).isReady)
-        #expect(await engine.runner.health(engine.report(), essential: ["import"]).isReady)
+        #expect(await !engine.runner.health(engine.report(), HealthRules(essential: nil)).isReady)
+        #expect(await engine.runner.health(engine.report(), HealthRules(essential: ["import"])).isReady)
     }
 }
 
@@ -86,8 +111,8 @@ func idleHealth() async throws {
     struct Broken: Error {}
     try await withEngine([.job("import") { throw Broken() }], clock: ManualClock(), failing: ["import"]) { engine in
         try await until(engine) { $0["import"]?.state == .backingOff }
-        #expect(await engine.runner.health(engine.report(), essential: nil).changesWithTime)
+        #expect(await engine.runner.health(engine.report(), HealthRules(essential: nil)).changesWithTime)
         try await engine.park("import")
-        #expect(await !engine.runner.health(engine.report(), essential: nil).changesWithTime)
+        #expect(await !engine.runner.health(engine.report(), HealthRules(essential: nil)).changesWithTime)
     }
 }

@@ -4,6 +4,7 @@ import HoldfastUtilities
 import Testing
 
 @testable import EngineAgent
+@testable import HoldfastSettings
 
 @Suite struct SettingsTests {
     struct Settings: AgentSettings {

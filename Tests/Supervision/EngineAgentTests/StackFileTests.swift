@@ -2,14 +2,14 @@ import DependencyEngine
 import FoundationEssentials
 import Testing
 
-@testable import EngineAgent
+@testable import HoldfastStackFiles
 
 @Suite struct StackFileTests {
     @discardableResult
     private func read(_ text: String) throws -> [ProgramDeclaration] {
         let entries = try ProgramFiles.read(Array(text.utf8), path: "stack", directory: "/")
-        let set = try ProgramSet(entries, workers: Set(entries.map(\.name)), stack: Stack())
-        for entry in entries { _ = try set.manifold(for: entry, in: Engine()) }
+        let set = ProgramSet(entries, hasCluster: false)
+        for entry in entries { _ = try set.manifold(for: entry) }
         return entries.map(\.declaration)
     }
 
@@ -38,6 +38,11 @@ import Testing
             ("a: {command: x, manual: true}\nb: {command: x, needs: a}", "both programs manual"),
             ("a:\n  depends_on: {b: {}}\n  command: x", #"use "needs""#), ("a:\n  restart: always", "job: true"),
             ("a: x\nservices: {web: {command: x}}", "at the top of the file"),
+            ("a:\n  holder: app/$USER\n  lease: l\n  command: x", "only the variable $HOSTNAME"),
+            ("a:\n  value: $HOSTNAMES\n  lease: l\n  command: x", "only the variable $HOSTNAME"),
+            ("a:\n  environment: [A=b]\n  command: x", "as in {PORT: 8000}"),
+            ("a:\n  value: x\n  command: x", #"needs "lease""#),
+            ("a:\n  value: \(String(repeating: "x", count: 257))\n  lease: l\n  command: x", "at most 256 bytes"),
             ("a:\n  probe-interval: 499ms\n  command: x", "at least 500ms"),
         ]
     )
@@ -80,13 +85,18 @@ import Testing
     )
     func compatibleLeases(text: String) throws { try self.read(Self.leased + text) }
 
-    @Test("one error names all removed keys and their successors")
-    func removedKeys() {
-        let text =
-            "a: {command: x, lease-seconds: 1, probe-seconds: 1}\nb: {ready-seconds: 1, stop-seconds: 1, watchdog-seconds: 1}"
-        let message = #expect(throws: ConfigurationError.self) { try self.read(text) }?.description ?? ""
-        let successors = message.matches(of: /use ([a-z-]+)/).map(\.1)
-        #expect(successors == ["lease-duration", "probe-interval", "start-timeout", "stop-timeout", "watchdog"])
+    @Test("the error for a removed key names its successor")
+    func removedKey() {
+        let error = #expect(throws: ConfigurationError.self) { try self.read("a: {command: x, signal-all: true}") }
+        #expect(error?.description.contains("use 'signal-to: all'") == true)
+    }
+
+    @Test("$HOSTNAME is the host's name in the holder and the value, which may have 256 bytes")
+    func hostName() throws {
+        let program = try self.read("p: {command: x, lease: l, holder: app/$HOSTNAME, value: '${HOSTNAME}:80'}")[0]
+        let name = ProcessInfo.processInfo.hostName
+        #expect(program.holder?.onThisHost == "app/\(name)" && program.value?.onThisHost == "\(name):80")
+        try self.read("p: {command: x, lease: l, value: \(String(repeating: "x", count: 256))}")
     }
 
     @Test("the priority of another host makes no difference on this one")
@@ -99,7 +109,7 @@ import Testing
 
     @Test("the guide lists each key, and a default that it shows as code is the decoder's")
     func guide() throws {
-        let page = URL(filePath: #filePath).appending(path: "../../../../docs/agents/holdfast-agent.md").standardized
+        let page = URL(filePath: #filePath).appending(path: "../../../../docs/agents/stack-reference.md").standardized
         let text = try String(contentsOf: page, encoding: .utf8)
         let rows = text.split(separator: "## The keys")[1].matches(of: /\n\| `([a-z-]+)` \| ?(?:`([^`]+)`)?/)
         #expect(rows.map { String($0.1) }.sorted() == ProgramDeclaration.CodingKeys.allCases.map(\.rawValue).sorted())

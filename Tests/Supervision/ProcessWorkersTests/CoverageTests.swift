@@ -2,13 +2,14 @@ import DependencyEngine
 import DependencyEngineTesting
 import FoundationEssentials
 import Glibc
+import HoldfastExternalPrograms
 import HoldfastTestSupport
 import HoldfastUtilities
 import ProcessWorkers
 import Testing
 
 /// A permit (the right to run a program, such as a lease) that the test controls.
-private final class FakePermit: Permit {
+private final class FakePermit: ProgramPermit {
     struct State {
         var deadlines = ProgramDeadlines(stop: .sinceBoot() + .seconds(3_600), kill: .sinceBoot() + .seconds(3_600))
         var isRequested = false
@@ -48,7 +49,7 @@ private final class FakePermit: Permit {
         return .zero
     }
 
-    func stopPrograms() { self.state.setter.update { $0.deadlines = ProgramDeadlines(stop: .zero, kill: .zero) } }
+    func expire() { self.state.setter.update { $0.deadlines = ProgramDeadlines(stop: .zero, kill: .zero) } }
 
     func end(isUnused: Bool, hasFailed: Bool) {
         self.ending.withLock { $0 = End(isUnused: isUnused, hasFailed: hasFailed) }
@@ -184,7 +185,8 @@ private final class FakePermit: Permit {
             let process = try await self.process(of: "holder", in: engine)
             switch cause {
             case "crash": kill(process, SIGKILL)
-            case "failed check": try await engine.fail("holder", InputError.notAvailable("an answer"))
+            case "failed check":
+                try await engine.fail("holder", EngineError.notReady(manifold: "holder", cause: "no answer"))
             case "stop": try await engine.park("holder")
             default: self.permit.state.setter.update { $0.isRequested = true }
             }
@@ -269,11 +271,11 @@ private final class FakePermit: Permit {
 
     @Test("the permit is kept and the engine stays while a covered process cannot be killed", arguments: [false, true])
     func survivor(isForced: Bool) async throws {
-        let (clock, program) = (ManualClock(), Locked<CoveredProgram?>(nil))
+        let (clock, program) = (ManualClock(), Locked<ExternalWork?>(nil))
         let engine = try await Engine(clock: clock) {
             self.holding
             Manifold.computed(self.middle, needs: self.holder) { _ in
-                program.withLock { $0 = CoveredProgram(under: .current) }
+                program.withLock { $0 = ExternalWork(under: .current) }
             }
         }
         let run = Task { try await engine.run() }

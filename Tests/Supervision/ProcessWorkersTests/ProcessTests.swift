@@ -119,7 +119,8 @@ import Testing
             let error = await engine.detailedReport(within: .zero)["shell"]?.stopError ?? ""
             #expect(
                 error.hasPrefix("it was killed")
-                    && error.contains("had got the signal: raise the time in stopping(graceful:)")
+                    && error.contains("had got the signal: raise the time in stopping(graceful:)"),
+                "\(error)"
             )
         }
     }

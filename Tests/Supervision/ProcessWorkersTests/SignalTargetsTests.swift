@@ -1,4 +1,5 @@
 import Glibc
+import HoldfastExternalPrograms
 import HoldfastUtilities
 import Testing
 

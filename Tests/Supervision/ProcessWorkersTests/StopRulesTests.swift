@@ -1,4 +1,5 @@
 import Glibc
+import HoldfastExternalPrograms
 import HoldfastUtilities
 import Testing
 
@@ -26,6 +27,31 @@ import Testing
         ([1: .interrupted, 2: .firstEnded(.exited(0))], "3: stop 2, 12: kill"),
         ([1: .kill], "1: kill"),
     ]
+
+    @Test("a kill names a process even if the last search has ended early")
+    func incompleteSearch() {
+        var rules = StopRules(
+            .init(signal: SIGTERM, signalTo: .server, timeLimit: .seconds(10), waitsForJobs: true),
+            firstProcess: 1,
+            deadlines: nil
+        )
+        let server = Descendant(
+            id: 1,
+            name: "server",
+            group: nil,
+            user: nil,
+            isChild: true,
+            isZombie: false,
+            isGuard: false
+        )
+        rules.handle(.stop, now: .zero)
+        _ = rules.stopSignals(for: [server], now: .zero)
+        rules.searchEnded(at: .zero)
+        _ = rules.stopSignals(for: [], now: .seconds(9))
+        rules.searchEnded(at: .seconds(10))
+        rules.advance(to: .seconds(10))
+        #expect(rules.kill?.process == "server" && rules.kill?.hadSignal == true)
+    }
 
     @Test(
         "each process gets the stop signal once, and no extension postpones a deadline",

@@ -1,3 +1,4 @@
+import HoldfastExternalPrograms
 import HoldfastUtilities
 import Testing
 

@@ -124,7 +124,9 @@ struct Accounts: Sendable {
     /// Returns the command that sets an account, or removes it if `account` is `nil`.
     func command(settingAccount name: String, to account: APIAccount?) -> LeaseCommand {
         let stored = account.map { StoredAccount.active($0.role, tokenHash: $0.tokenHash, models: $0.models) }
-        let removed: StoredAccount? = self.byName[name]?.role == .admin ? .removedAdministrator : nil
+        // Without an entry in the table, an administrator of this name in `cluster.json` would be valid again.
+        let needsEntry = self.byName[name]?.role == .admin || self.initial.contains { $0.name == name }
+        let removed: StoredAccount? = needsEntry ? .removedAdministrator : nil
         return .changeAccount(name, to: stored ?? removed, version: self.table.version)
     }
 

@@ -1,3 +1,4 @@
+import DependencyEngine
 import HoldfastAPIMessages
 import HoldfastClusterIdentity
 import HoldfastLeases
@@ -19,7 +20,15 @@ extension Facade {
         typedMethods: [
             .task(API.listAccounts, kind: .scan) { call, _ async throws(RPCFailure) in
                 let accounts = try await call.currentAccounts()
-                return AccountList(accounts: accounts.byName.values.sorted { $0.name < $1.name }.map(accounts.describe))
+                let now = call.services.raft.current?.read { $0.globalTime.milliseconds } ?? 0
+                let descriptions = accounts.byName.values.sorted { $0.name < $1.name }.map { account in
+                    var description = accounts.describe(account)
+                    if account.validHashes.count > 1, let end = accounts.table.oldTokens[account.name]?.end {
+                        description.oldTokenMilliseconds = end - min(now, end)
+                    }
+                    return description
+                }
+                return AccountList(accounts: descriptions)
             },
             .task(API.addAccount) { call, request async throws(RPCFailure) in
                 guard let role = Role(rawValue: request.role) else {
@@ -114,7 +123,8 @@ extension FacadeCall {
             return RecordChange(
                 command: accounts.byName[name] == new ? nil : accounts.command(settingAccount: name, to: new),
                 action: "\(verb) \(name)\(new.map(accounts.rights) ?? "")",
-                response: new.map(accounts.describe) ?? AccountDescription(account: name)
+                response: new.map(accounts.describe)
+                    ?? AccountDescription(account: name, role: accounts.byName[name]?.role.rawValue)
             )
         }
     }
@@ -196,7 +206,7 @@ extension Accounts {
         guard !hasOldToken else {
             throw .notValid(
                 "the previous token of \(account.name) is still valid, and an account can keep only one old token:"
-                    + " wait until that token ends, or end it now with a rotation to the current token that keeps no old one"
+                    + " wait until that token ends, or end it now with 'account rotate --token-file' and the current token"
             )
         }
         return keepingCurrentToken(for: milliseconds)

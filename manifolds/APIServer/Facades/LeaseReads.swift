@@ -143,8 +143,7 @@ enum LeaseReads {
 
     // MARK: History
 
-    /// Returns the latest tenures of one lease, oldest first. A tenure is a period in which one holder held the lease.
-    /// The dates are in milliseconds since 1970.
+    /// Returns the latest tenures of one lease, oldest first. The dates are in milliseconds since 1970.
     static func history(_ call: FacadeCall) async throws(RPCFailure) -> RPCResult {
         let item = try LeaseItem(call.parameters, knowing: ["timeout-ms"], models: call.client.models)
         let tokensAbove = call.tokensAbove(in: item.key.model)

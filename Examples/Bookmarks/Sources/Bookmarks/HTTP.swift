@@ -44,7 +44,13 @@ struct HTTPServer: Service {
     }
 
     func run() async throws {
-        try await self.application.run()
+        // A task of its own runs on Swift's threads. On the engine's, Hummingbird can deadlock when it is cancelled.
+        let task = Task { try await self.application.run() }
+        try await withTaskCancellationHandler {
+            try await task.value
+        } onCancel: {
+            task.cancel()
+        }
     }
 }
 

@@ -74,7 +74,7 @@ actor Tenants {
     {
         do {
             return try await self.engine.withValue(of: .store.under("tenants/\(name)"), within: .seconds(5), body)
-        } catch EngineError.unknownManifold {
+        } catch EngineError.Code.unknownManifold {
             throw HTTPError(.notFound, message: "there is no such tenant")
         } catch is EngineError {
             throw HTTPError(.serviceUnavailable, message: "this tenant is not available now")
@@ -93,9 +93,9 @@ actor Tenants {
             throw HTTPError(.conflict, message: "another request is changing this tenant; try again")
         }
         defer { self.changing.remove(name) }
-        do { try await body(self.directory.appending(path: "\(name).sqlite")) } catch InstallError.notInstalled {
+        do { try await body(self.directory.appending(path: "\(name).sqlite")) } catch EngineError.Code.unknownManifold {
             throw HTTPError(.notFound, message: "there is no such tenant")
-        } catch InstallError.ended {
+        } catch EngineError.Code.ended {
             throw HTTPError(.serviceUnavailable, message: "the server is stopping")
         }
     }

@@ -1,5 +1,6 @@
 import DependencyEngine
 import EngineAgent
+import GRDB
 import Logging
 
 extension Manifold {
@@ -19,8 +20,14 @@ struct Tidier: Worker {
     func run(_ context: WorkerContext) async throws {
         try await context.untilStopped {
             while true {
-                let removed = try await self.store.removeDuplicates()
-                if removed > 0 { context.logger.info("removed \(removed) duplicates") }
+                do {
+                    let removed = try await self.store.removeDuplicates()
+                    if removed > 0 { context.logger.info("removed \(removed) duplicates") }
+                    context.degraded(nil)
+                } catch DatabaseError.SQLITE_BUSY {
+                    // A restart would not help, and the next round may succeed.
+                    context.degraded("duplicates remain, because another program has locked the database")
+                }
                 try await context.clock.sleep(for: self.interval)
             }
         }

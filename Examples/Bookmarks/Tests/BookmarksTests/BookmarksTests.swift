@@ -42,6 +42,28 @@ extension Engine {
         }
     }
 
+    @Test("the tidier is degraded while another program locks the database, and does not restart")
+    func locked() async throws {
+        try FileManager.default.createDirectory(atPath: self.settings.directory, withIntermediateDirectories: true)
+        let file = URL(filePath: self.settings.directory).appending(path: "north.sqlite")
+        self.settings.database.busySeconds = 0
+        let clock = ManualClock()
+        try await withEngine(Graph.tenant(file: file, Setting(self.settings)), clock: clock) { engine in
+            try await clock.sleepers(atLeast: 1)
+            let other = try DatabaseQueue(path: file.path)
+            try await other.writeWithoutTransaction { database in
+                // In this mode, the connection keeps its lock until it is closed.
+                try database.execute(sql: "PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE; COMMIT")
+            }
+            clock.advance(by: .seconds(60))
+            try await until(engine) { $0["tidier"]?.degraded != nil }
+            try other.close()
+            try await clock.sleepers(atLeast: 1)
+            clock.advance(by: .seconds(60))
+            try await until(engine) { $0["tidier"]?.degraded == nil && $0["tidier"]?.generation == 1 }
+        }
+    }
+
     @Test("tenants have their own bookmarks, and can be parked and removed")
     func tenants() async throws {
         try await withEngine(self.graph) { engine in
@@ -76,7 +98,7 @@ extension Engine {
         try await withEngine { engine in
             let graph = try await ReloadableGraph(self.settings, in: engine, graph: Bookmarks.graph)
             try await engine.value(of: .tenants).add("north")
-            try await engine.ready(["http", "tenants"])
+            try await engine.ready("http", "tenants")
             self.settings.tidier.seconds = 5
             #expect(try await graph.reload(self.settings).restarted == ["tenants/north/tidier"])
             self.settings.http.host = "localhost"

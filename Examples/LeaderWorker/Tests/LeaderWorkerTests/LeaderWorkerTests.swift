@@ -17,7 +17,7 @@ import Testing
 
                 let (held, lose) = HeldLease.standalone(token: token)
                 grant(held)
-                try await engine.ready(["tenants"])
+                try await engine.ready("tenants")
                 #expect(try await server.answer(tenant: "north") == "serving north with token \(token)")
 
                 lose()

@@ -22,7 +22,7 @@ import Testing
 
             try Data("Well begun is half done.\n".utf8).write(to: URL(filePath: quotes))
             clock.advance(by: .seconds(2))
-            try await engine.ready(["server"])
+            try await engine.ready("server")
         }
     }
 }

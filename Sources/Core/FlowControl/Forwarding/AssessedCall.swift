@@ -1,7 +1,7 @@
 package import HoldfastLeases
 
 /// A client's call, together with an `Assessment` of how urgent and how costly each operation is. The assessments come
-/// from this controller's copy of the lease state, its *replica*. A call without operations is a linearizable read.
+/// from this controller's replica. A call without operations is a linearizable read.
 package struct AssessedCall: Sendable {
     let call: LeaseCall
     /// One assessment for each operation. If the call is a read, there is a single assessment.

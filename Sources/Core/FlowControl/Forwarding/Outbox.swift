@@ -178,15 +178,15 @@ package struct Outbox: Sendable {
         }
         guard self.waitingCount(entry.rank) < 512 else { return .zero }
         // Base the longest delay on the lease's remaining time, or on the call's time-out if that is shorter. Subtract
-        // a second from the remaining time first, because it was computed from this controller's copy of the cluster
-        // clock (global time), which can be a second behind.
+        // a second from the remaining time first, because it was computed from this controller's copy of global time,
+        // which can be a second behind.
         let longest = min(.milliseconds(Int64(remaining) - 1_000), timeout) / 8
         let whenBusy =
             min(longest, entry.assessment.isSession ? .seconds(1) : Self.batchInterval) * min(self.lastSend.calls, 50)
             / 50
         // Compute the short delay for a caller without other recent calls. Here the remaining time needs no safety
         // margin for a lagging clock. The delay applies only just after another message, and that message's log entry
-        // brings this controller's copy of the cluster clock (global time) up to date.
+        // brings this controller's copy of global time up to date.
         let shortest = min(min(.milliseconds(remaining), timeout) / 16, Self.shortBatchInterval)
         return self.lastSend.time
             + max(whenBusy, callerWasIdle ? shortest : .zero, isRoutine ? min(longest, Self.batchInterval) : .zero)

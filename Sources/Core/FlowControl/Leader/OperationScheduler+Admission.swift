@@ -7,8 +7,8 @@ extension OperationScheduler {
     /// An account with fewer queued operations than this is not rejected merely because other accounts have filled the
     /// queue. The account's claims are counted separately from its other operations.
     private static let guaranteedCount = 8
-    /// How many renewals and revokes can be queued with a high priority for one tenure, which is one uninterrupted
-    /// holding of a lease. Further ones get the low priority of claims.
+    /// How many renewals and revokes can be queued with a high priority for one tenure. Further ones get the low
+    /// priority of claims.
     private static let dueOperationsPerTenure = 4
     /// How many seconds longer than a claim an early renewal may be expected to wait before it is rejected. An early
     /// renewal is one that the holder has sent before it was needed, and it waits in the queue for claims. With this

@@ -75,8 +75,8 @@ package struct Proposer: Sendable {
         return waiting.submissions.isEmpty ? nil : self.add(waiting, clock: clock, now: now, date: date)
     }
 
-    /// Returns a log entry without operations. Applying it advances the cluster's clock (global time), so that leases
-    /// expire. Returns nil while another entry is in flight, because that entry also advances the clock.
+    /// Returns a log entry without operations. Applying it advances global time, so that leases expire. Returns nil
+    /// while another entry is in flight, because that entry also advances the clock.
     package mutating func tick(now: Duration, date: UInt64) -> Proposal? {
         guard let clock = self.clock, self.mayPropose, self.isIdle else { return nil }
         return self.add(SubmissionBatch(), clock: clock, now: now, date: date)

@@ -1,3 +1,4 @@
+import HoldfastFormats
 import HoldfastUtilities
 
 extension LeaseState {

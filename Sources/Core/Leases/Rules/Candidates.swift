@@ -1,5 +1,4 @@
-// The rules for candidates. A candidate is a client that waits for a held lease. It gets the lease in the same log
-// entry that ends the current holder's tenure.
+// The rules for candidates. A candidate gets the lease in the same log entry that ends the current holder's tenure.
 //
 // A standby is a candidate whose request has named the current holder's fencing token. Its candidacy is shortened when
 // that holder's tenure ends. So a standby can ask for a long candidacy, and still blocks the lease only briefly if it
@@ -26,9 +25,9 @@ extension LeaseState {
         var candidate = Candidate(holder: holder, end: limit, priority: priority, isStandby: isStandby)
         if let (index, old) = self.table.candidates.find(holder, for: key) {
             if self.tenureEnd(of: old) != nil {
-                // If the client is already a standby (a long-term candidate), keep the later end of its candidacy. The
-                // new request may be an older one with a short duration that has arrived late. If it shortened the
-                // candidacy, the candidacy would end early, and the client would lose its position in the queue.
+                // If the client is already a standby, keep the later end of its candidacy. The new request may be an
+                // older one with a short duration that has arrived late. If it shortened the candidacy, the candidacy
+                // would end early, and the client would lose its position in the queue.
                 if old.isStandby, case .time(let oldEnd) = old.end, case .time(let newEnd) = limit, newEnd < oldEnd {
                     (candidate.end, candidate.isStandby) = (old.end, true)
                 }
@@ -61,9 +60,8 @@ extension LeaseState {
     mutating func grantToBestCandidate(_ key: LeaseKey) {
         guard self.table.candidates.count > 0 else { return }
         self.removeEndedCandidacies(for: key)
-        // Shorten the candidacies of all standbys (long-term candidates), so that they all end by the same time.
-        // Otherwise several standbys whose processes were killed could get the lease one after another, and block it
-        // for a long time.
+        // Shorten the candidacies of all standbys, so that they all end by the same time. Otherwise several standbys
+        // whose processes were killed could get the lease one after another, and block it for a long time.
         let latestEnd = self.globalTime.advanced(byMilliseconds: LeaseLimits.standbyGrantMilliseconds)
         self.table.candidates.shortenStandbys(of: key, to: latestEnd.milliseconds)
         let best = self.table.candidates.byLease[key]?.enumerated().max { $0.element.priority < $1.element.priority }

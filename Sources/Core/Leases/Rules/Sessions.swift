@@ -1,5 +1,4 @@
-// The rules for ending a session, which is a lease on which other leases depend. All of these leases end with the
-// session, except pinned ones.
+// The rules for ending a session. All of its leases end with the session, except pinned ones.
 
 import HeapModule
 

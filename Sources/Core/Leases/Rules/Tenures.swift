@@ -1,4 +1,4 @@
-// A tenure is one uninterrupted holding of a lease. These functions begin and end tenures.
+// These functions begin and end tenures.
 
 extension LeaseState {
     /// How long a tenure lasts.

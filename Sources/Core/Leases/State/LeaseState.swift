@@ -17,8 +17,8 @@ package struct LeaseState: Sendable {
     var results = DeduplicationTable()
     package internal(set) var history = LeaseHistory()
     package internal(set) var accounts = AccountTable()
-    /// A number that differs between clusters. A client that watches leases gets its position (the cursor) as a log
-    /// index plus this number. So a cursor from an earlier cluster is not mistaken for a position in this cluster.
+    /// A number that differs between clusters. A client that watches leases gets its cursor as a log index plus this
+    /// number. So a cursor from an earlier cluster is not mistaken for a position in this cluster.
     package internal(set) var cursorBase: UInt64 = 0
     /// A secret random number that is mixed into the ids of stored outcomes. Without it, a client could choose an
     /// operation id that collides with an id in another model.
@@ -60,6 +60,13 @@ package struct LeaseState: Sendable {
     package mutating func copyStatistics(from earlier: borrowing LeaseState) {
         self.extensionSlack = earlier.extensionSlack
     }
+}
+
+extension Distribution {
+    /// Bucket bounds for the remaining time of a lease at the moment when it is extended, in seconds.
+    package static let leaseSeconds: [Double] = [
+        0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 20, 30, 60, 120, 300,
+    ]
 }
 
 // MARK: Reading

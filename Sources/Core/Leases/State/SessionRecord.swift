@@ -1,6 +1,6 @@
 import HeapModule
 
-/// The leases that last as long as a session. A session is a lease itself; see `LeaseNamespace.session`.
+/// The leases that last as long as a session.
 struct SessionRecord: Sendable {
     /// The leases in the order of their tokens. Some of them may have ended or left the session in the meantime.
     private var tickets: ContiguousArray<LeaseTicket> = []

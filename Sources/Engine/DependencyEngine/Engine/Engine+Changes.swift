@@ -7,16 +7,27 @@ extension Engine {
     ///
     /// The providers of their inputs can be installed later. This method does not wait for the workers.
     ///
-    /// - Throws: `InstallError` if the graph is not valid, or if one of its names or prefixes is in use. Nothing is
+    /// - Throws: `EngineError` if the graph is not valid, or if one of its names or prefixes is in use. Nothing is
     ///   added then. The same error if the calling worker's tenure has ended, or if its scope was removed.
-    public func install(_ graph: Graph) async throws(InstallError) {
-        try await self.runner.install(graph, owner: .runTime, by: self.installer)
+    public func install(_ graph: Graph) async throws {
+        try await self.runner.install(graph, by: self.installer)
     }
 
     /// Adds a graph that consists of these manifolds.
     ///
-    /// - Throws: `InstallError`, like the method that takes a `Graph`.
-    public func install(_ manifolds: [Manifold]) async throws(InstallError) { try await self.install(Graph(manifolds)) }
+    /// - Throws: `EngineError`, like the method that takes a `Graph`.
+    public func install(_ manifolds: [Manifold]) async throws { try await self.install(Graph(manifolds)) }
+
+    /// Adds the manifolds that the closure lists.
+    ///
+    /// - Throws: The error of `graph`, or `EngineError` like the method that takes a `Graph`.
+    public func install(@GraphBuilder graph: () throws -> Graph) async throws { try await self.install(graph()) }
+
+    /// Adds a single manifold. This overload is needed for the same reason as that of `update`.
+    ///
+    /// - Throws: The error of `manifold`, or `EngineError` like the method that takes a `Graph`.
+    @_documentation(visibility: internal) @_disfavoredOverload
+    public func install(graph manifold: () throws -> Manifold) async throws { try await self.install([manifold()]) }
 
     /// Installs the manifolds of `graph` under a name prefix, such as `tenants/north`. If the prefix is already
     /// installed, adds, removes and restarts its workers so that they match `graph`. Does not wait for the workers.
@@ -29,7 +40,7 @@ extension Engine {
     ///
     /// A prefix of the main graph or of a plugin cannot be updated.
     ///
-    /// - Throws: `InstallError`, or the error of `graph`. Nothing is changed then.
+    /// - Throws: `EngineError`, or the error of `graph`. Nothing is changed then.
     @discardableResult
     public func update(
         prefix: String,
@@ -47,7 +58,7 @@ extension Engine {
     /// Updates a prefix that has a single manifold. This overload is needed because Swift can skip the result builder
     /// for such a closure; see findings/result-builder-skipped-in-pack-closure.sh.
     ///
-    /// - Throws: `InstallError`, or the error of `manifold`. Nothing is changed then.
+    /// - Throws: `EngineError`, or the error of `manifold`. Nothing is changed then.
     @_documentation(visibility: internal) @_disfavoredOverload @discardableResult
     public func update(
         prefix: String,
@@ -68,8 +79,8 @@ extension Engine {
     /// The removed workers may have to wait for the caller: it may be one of them, use one of their values in
     /// `withValue`, or stop before them in a shutdown. This method then returns while they still run.
     ///
-    /// - Throws: `InstallError` for an unknown name, for a name outside the calling worker's scope, for a prefix of the
-    ///   main graph or of a plugin, and after the calling worker's tenure. `EngineError.failedStops` if a worker does
+    /// - Throws: `EngineError` for an unknown name, for a name outside the calling worker's scope, for a prefix of the
+    ///   main graph or of a plugin, and after the calling worker's tenure. Its code is `failedStops` if a worker does
     ///   not stop cleanly, or if a loan of its value has to be cancelled. That worker is still removed.
     public func uninstall(_ name: String) async throws { try await self.runner.uninstall(name, through: self) }
 
@@ -86,11 +97,15 @@ extension Engine {
 }
 
 extension EngineRunner {
-    func install(_ graph: Graph, owner: ScopeOwner, by caller: Caller) throws(InstallError) {
-        self.apply(try self.machine.plan(installing: graph, owner: owner, by: caller))
+    package func installMainGraph(_ graph: Graph) throws(EngineError) {
+        self.apply(try self.machine.plan(installing: graph, owner: .initialGraph))
     }
 
-    fileprivate func update(_ prefix: String, to graph: Graph, by caller: Caller) throws(InstallError) -> GraphChanges {
+    fileprivate func install(_ graph: Graph, by caller: Caller) throws(EngineError) {
+        self.apply(try self.machine.plan(installing: graph, owner: .runTime, by: caller))
+    }
+
+    fileprivate func update(_ prefix: String, to graph: Graph, by caller: Caller) throws(EngineError) -> GraphChanges {
         self.apply(try self.machine.plan(updating: prefix, to: graph, by: caller))
     }
 
@@ -126,14 +141,14 @@ extension EngineRunner {
     ///
     /// - Parameter commit: makes the new settings current. Called after the graph has been checked, and before any of
     ///   its workers starts.
-    package func reload(_ graph: Graph, commit: @Sendable () -> Void) throws(InstallError) -> GraphChanges {
+    package func reload(_ graph: Graph, commit: @Sendable () -> Void) throws(EngineError) -> GraphChanges {
         let plan = try self.machine.plan(reloading: graph)
         commit()
         return self.apply(plan)
     }
 
     /// Returns the error with which `reload(_:commit:)` would reject this graph.
-    package func problem(reloading graph: Graph) -> InstallError? {
+    package func problem(reloading graph: Graph) -> EngineError? {
         do { _ = try self.machine.plan(reloading: graph) } catch { return error }
         return nil
     }
@@ -149,9 +164,9 @@ extension EngineRunner {
         return changes
     }
 
-    /// Returns a copy of the plan in which workers begin as parked (stopped) if the agent has saved them as parked.
-    /// This keeps them stopped after a restart of the agent. It affects only new prefixes, and new manifolds that were
-    /// declared as `quarantinable()`.
+    /// Returns a copy of the plan in which workers begin as parked if the agent has saved them as parked. This keeps
+    /// them stopped after a restart of the agent. It affects only new prefixes, and new manifolds that were declared as
+    /// `quarantinable()`.
     private func addingSavedParks(to plan: GraphPlan) -> GraphPlan {
         guard let parkReason = self.parkReason else { return plan }
         var plan = plan

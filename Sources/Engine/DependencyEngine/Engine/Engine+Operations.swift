@@ -5,25 +5,18 @@ extension Engine {
     /// restart too. If the manifold has failed and waits for its next attempt, this attempt begins immediately. A
     /// parked manifold stays parked.
     ///
-    /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix. A prefix stands for all
-    ///   manifolds under it.
-    public func bounce(_ name: String) async throws(EngineError) {
+    /// - Throws: `EngineError.Code.unknownManifold` if `name` is neither a manifold nor a prefix. A prefix stands for
+    ///   all manifolds under it.
+    public func bounce(_ name: String) async throws {
         try await self.runner.request(.bounce, name, by: self.caller)
-    }
-
-    /// Restarts the manifold that provides `resource`, like the method that takes a name.
-    ///
-    /// - Throws: `EngineError.unknownManifold` if the name of the resource is neither a manifold nor a prefix.
-    public func bounce<Value>(_ resource: Resource<Value>) async throws(EngineError) {
-        try await self.bounce(resource.name)
     }
 
     /// Stops a manifold, and keeps it stopped until `resume(_:)` is called. The workers that received its output as a
     /// required or optional input stop first. If `name` is a prefix, all workers under it are parked, including workers
     /// that are added later.
     ///
-    /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix.
-    public func park(_ name: String) async throws(EngineError) {
+    /// - Throws: `EngineError.Code.unknownManifold` if `name` is neither a manifold nor a prefix.
+    public func park(_ name: String) async throws {
         try await self.runner.request(.park, name, by: self.caller)
     }
 
@@ -33,9 +26,9 @@ extension Engine {
     /// If `name` is a prefix that was parked as a whole, manifolds under it that were also parked individually stay
     /// parked. If `name` is a prefix that is not parked, this method resumes each manifold under it.
     ///
-    /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix, and `EngineError.notReady`
+    /// - Throws: `EngineError.Code.unknownManifold` if `name` is neither a manifold nor a prefix, and `.parkedPrefix`
     ///   if it is under a parked prefix.
-    public func resume(_ name: String) async throws(EngineError) {
+    public func resume(_ name: String) async throws {
         try await self.runner.request(.resume, name, by: self.caller)
     }
 
@@ -46,8 +39,8 @@ extension Engine {
     /// If the manifold restarts in the meantime, the new worker is not affected. A prefix stands for all manifolds
     /// under it.
     ///
-    /// - Throws: `EngineError.unknownManifold` if `name` is neither a manifold nor a prefix.
-    public func fail(_ name: String, _ error: any Error) async throws(EngineError) {
+    /// - Throws: `EngineError.Code.unknownManifold` if `name` is neither a manifold nor a prefix.
+    public func fail(_ name: String, _ error: any Error) async throws {
         try await self.runner.fail(name, error, by: self.caller)
     }
 }

@@ -95,21 +95,3 @@ extension EngineRunner {
         }
     }
 }
-
-extension EngineError {
-    /// The status with which the process should exit after this error. It is the code of
-    /// `RestartPolicy.Exhausted.endEngine(code:)`, or the status of an `ExitStatusError`, otherwise 1.
-    public var exitStatus: Int32 {
-        switch self {
-        case .budgetSpent(_, let code, _): code
-        case .fatal(_, let error as any ExitStatusError): error.exitStatus
-        default: 1
-        }
-    }
-}
-
-/// An error that determines the exit status of the process if it ends the engine. See `Verdict.fatal(_:)`.
-public protocol ExitStatusError: Error {
-    /// The exit status, for example 78 for an invalid configuration.
-    var exitStatus: Int32 { get }
-}

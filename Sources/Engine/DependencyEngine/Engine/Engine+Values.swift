@@ -12,8 +12,8 @@ extension Engine {
 
     /// Waits until a manifold is ready, and returns what it provides; see `currentValue(of:)`.
     ///
-    /// - Throws: The errors of `ready(_:within:)`, or `InstallError.typeMismatch`. During a shutdown,
-    ///   `EngineError.ended` instead of waiting.
+    /// - Throws: The errors of `ready(_:within:)`, or `EngineError.Code.typeMismatch`. During a shutdown,
+    ///   `EngineError.Code.ended` instead of waiting.
     public func value<Value>(of resource: Resource<Value>, within limit: Duration? = nil) async throws -> Value {
         try await self.runner.value(of: resource, within: limit, for: self.caller)
     }
@@ -36,8 +36,8 @@ extension Engine {
     ///   - limit: The longest wait until the manifold is ready.
     ///   - isolation: The actor on which `body` runs. Do not pass this argument.
     ///   - body: Uses the value. It runs in a child task, so its cancellation does not cancel the caller.
-    /// - Throws: The errors of `value(of:within:)` and of `body`. `EngineError.notReady` without a wait if the value
-    ///   depends on a standby, or can return only after the caller has ended. The same error replaces the
+    /// - Throws: The errors of `value(of:within:)` and of `body`. `EngineError.Code.notReady` without a wait if the
+    ///   value depends on a standby, or can return only after the caller has ended. The same error replaces the
     ///   `CancellationError` of a `body` that the engine has cancelled.
     public func withValue<Value, Result>(
         of resource: Resource<Value>,
@@ -125,7 +125,7 @@ extension EngineRunner {
         )
     }
 
-    private func output<Value: Sendable>(of worker: WorkerHandle) throws(InstallError) -> Value {
+    private func output<Value: Sendable>(of worker: WorkerHandle) throws(EngineError) -> Value {
         if let value = self.slots[worker.id].output?.value(as: Value.self) { return value }
         throw .typeMismatch(
             name: worker.log.manifold,
@@ -192,11 +192,23 @@ extension EngineRunner {
             if case .obstacle(let id) = action, self.machine.nodes[id].isOff { hasNewStandby = true }
             if case .stopsBegan = action { hasNewStops = true }
         }
-        guard hasNewStandby || hasNewStops else { return }
-        for (id, request) in self.checkedWaits
-        where hasNewStandby || self.machine.delaysStops(self.borrower(request.task)) {
-            if self.mustStopWaiting(request) { self.endWait(id) }
+        // Check the waits that can delay a stop after every change. When a worker ends, the stop of its provider can
+        // turn out to wait for such a task.
+        var due = self.delayingWaits
+        if hasNewStandby || hasNewStops {
+            for (id, request) in self.checkedWaits
+            where hasNewStandby || self.machine.delaysStops(self.borrower(request.task)) {
+                due.insert(id)
+            }
         }
+        for id in due { self.checkWait(id) }
+    }
+
+    /// Ends a wait if it is one of `checkedWaits`, and must end.
+    func checkWait(_ id: UInt64) {
+        guard let request = self.checkedWaits[id] else { return }
+        if self.mustStopWaiting(request) { return self.endWait(id) }
+        if self.machine.delaysStops(self.borrower(request.task)) { self.delayingWaits.insert(id) }
     }
 
     /// Waits until a manifold is ready. It can have stopped again when this method returns.

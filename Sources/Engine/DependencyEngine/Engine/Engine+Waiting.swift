@@ -3,24 +3,20 @@ import HoldfastUtilities
 extension Engine {
     /// Returns when all named manifolds are ready at the same time. A prefix stands for all manifolds under it.
     ///
-    /// Throws `EngineError.notReady` with the cause if one of them is not ready after `limit`. Throws the same error
-    /// immediately if one of them cannot become ready by itself, for example because a required input is parked
-    /// or is not installed. Throws `EngineError.unknownManifold` if a name is neither installed nor needed,
-    /// `EngineError.ended` if the engine ends first, and `CancellationError` if
-    /// the current task is cancelled.
+    /// Throws `EngineError.Code.notReady` with the cause if one of them is not ready after `limit`. Throws the same
+    /// error immediately if one of them cannot become ready by itself, for example because a required input is parked
+    /// or is not installed. Throws `EngineError.Code.unknownManifold` if a name is neither installed nor needed,
+    /// `EngineError.Code.ended` if the engine ends first, and `CancellationError` if the current task is cancelled.
     ///
-    /// In a test, this method throws `EngineError.timedOut` with the text of `why(_:)` instead of hanging.
+    /// In a test, this method throws an error with the text of `why(_:)` instead of hanging.
     public func ready(_ names: [String], within limit: Duration? = nil) async throws {
         try await self.runner.ready(names, within: limit, for: self.caller)
     }
 
-    /// Returns when the providers of all given inputs are ready at the same time. Inputs for a `ResourceGroup` are
-    /// ignored.
+    /// Returns when all named manifolds are ready at the same time.
     ///
-    /// - Throws: The same errors as the method that takes names.
-    public func ready<each I: Input>(_ input: repeat each I, within limit: Duration? = nil) async throws {
-        var names: [String] = []
-        for one in repeat each input { names += one.edges.filter { !$0.isGroup && $0.isDependency }.map(\.name) }
+    /// - Throws: The same errors as the method that takes an array.
+    public func ready(_ names: String..., within limit: Duration? = nil) async throws {
         try await self.ready(names, within: limit)
     }
 }
@@ -82,7 +78,7 @@ extension EngineRunner {
                     self.checkedWaits[id] = checked
                     self.beginWait(id, for: condition)
                     // The state may have changed since the caller's check; see `waitUntilFinished`.
-                    if let checked, self.mustStopWaiting(checked) { self.endWait(id) }
+                    self.checkWait(id)
                 }
             }
         } onCancel: {
@@ -93,7 +89,7 @@ extension EngineRunner {
     package func limitWaits(to limit: Duration) { self.testWaitLimit = limit }
 
     /// The error for a test that has waited too long. It explains the first manifolds that are not ready.
-    package var timeoutError: EngineError {
+    package var timeoutError: TestTimeout {
         var lines = self.report().manifolds.filter { $0.state != .ready }.prefix(10).compactMap {
             try? self.why($0.name).text
         }
@@ -101,7 +97,7 @@ extension EngineRunner {
         if !self.clock.isReal {
             lines.insert("restarts, probes and time limits wait until the test advances its clock", at: 0)
         }
-        return .timedOut(lines.joined(separator: "\n"))
+        return TestTimeout(lines.joined(separator: "\n"))
     }
 
     private func isMet(_ condition: Condition) -> Bool {
@@ -169,6 +165,7 @@ extension EngineRunner {
     func endWait(_ id: UInt64, error: (any Error)? = nil) {
         self.readyWaits.remove(id)
         self.checkedWaits[id] = nil
+        self.delayingWaits.remove(id)
         self.waiters.removeValue(forKey: id)?.continuation.resume(with: error.map { .failure($0) } ?? .success(()))
     }
 }

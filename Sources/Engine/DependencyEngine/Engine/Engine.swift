@@ -2,8 +2,8 @@ public import CoreMetrics
 public import Logging
 public import ServiceLifecycle
 
-/// Starts manifolds (declarations of workers) in the order of their dependencies. Restarts them after failures and
-/// after changes of their inputs, and explains why a manifold is not running. Thread-safe.
+/// Starts manifolds in the order of their dependencies. Restarts them after failures and after changes of their inputs,
+/// and explains why a manifold is not running. Thread-safe.
 ///
 /// The engine is a `Service`. A graceful shutdown asks each worker to stop after the workers that use it. If
 /// the task of `run()` is cancelled, the workers are stopped without finishing their work. A Swift trap in a worker,
@@ -23,7 +23,7 @@ public final class Engine: Service {
     /// The clock of the engine. Its time begins when the engine is created.
     public var clock: EngineClock { self.runner.clock }
 
-    init(_ runner: EngineRunner, caller: Caller = .program, worker: WorkerLog? = nil) {
+    init(_ runner: EngineRunner, caller: Caller = .creator, worker: WorkerLog? = nil) {
         (self.runner, self.caller, self.worker) = (runner, caller, worker)
     }
 
@@ -37,15 +37,28 @@ public final class Engine: Service {
     ///     sleeps.
     public convenience init(
         configuration: EngineConfiguration = EngineConfiguration(),
-        logger: Logger = Logger(label: "engine"),
+        logger: Logger = .current,
         metrics: (any MetricsFactory)? = nil,
         clock: any Clock<Duration> = ContinuousClock()
     ) {
         self.init(EngineRunner(configuration: configuration, logger: logger, metrics: metrics, clock: clock))
     }
 
+    /// Creates an engine without manifolds, whose reports and log lines use `wording`.
+    package convenience init(
+        configuration: EngineConfiguration,
+        logger: Logger,
+        metrics: (any MetricsFactory)?,
+        wording: any EngineWording
+    ) {
+        let clock = ContinuousClock()
+        self.init(
+            EngineRunner(configuration: configuration, logger: logger, metrics: metrics, clock: clock, wording: wording)
+        )
+    }
+
     /// Creates an engine with the given manifolds. Nothing starts before `run()`. Throws the error of the closure
-    /// `graph`, or `InstallError` if the graph is not valid. Prefixes that this graph declares cannot be updated or
+    /// `graph`, or `EngineError` if the graph is not valid. Prefixes that this graph declares cannot be updated or
     /// removed later.
     ///
     /// ```swift
@@ -56,13 +69,13 @@ public final class Engine: Service {
     /// ```
     public convenience init(
         configuration: EngineConfiguration = EngineConfiguration(),
-        logger: Logger = Logger(label: "engine"),
+        logger: Logger = .current,
         metrics: (any MetricsFactory)? = nil,
         clock: any Clock<Duration> = ContinuousClock(),
         @GraphBuilder graph: @Sendable () throws -> Graph
     ) async throws {
         self.init(configuration: configuration, logger: logger, metrics: metrics, clock: clock)
-        try await self.runner.install(graph(), owner: .initialGraph, by: .program)
+        try await self.runner.installMainGraph(graph())
     }
 
     /// Returns the full name of the manifold or prefix that the caller means by `name`.

@@ -1,3 +1,5 @@
+import HoldfastUtilities
+
 /// The settings of an engine. The default values suit a service that is managed by systemd.
 public struct EngineConfiguration: Sendable, Hashable {
     /// When an optional input of a running manifold becomes ready, the engine waits for this time before it restarts
@@ -9,9 +11,8 @@ public struct EngineConfiguration: Sendable, Hashable {
     public var startDeadline: Duration
     /// The seed for the random part of restart delays. With the same seed, a test gets the same delays in each run.
     public var seed: UInt64
-    /// Whether the log and the reports use the word "program" instead of "engine" and "worker". This is for agents such
-    /// as `holdfast-agent`, whose users only run external programs.
-    package var speaksOfPrograms = false
+    /// Whether the engine keeps a worker's recent lines below the log level, and logs them after a failure.
+    package var recordsRecentLines = true
     /// Whether the exit of this process ends its container, so that the kernel kills all other processes.
     package var endsContainer = hasProcessIDOne
 

@@ -4,7 +4,7 @@ import Logging
 /// these events.
 public struct EngineEvent: Sendable, Hashable {
     /// What happened.
-    public enum Kind: String, Sendable, Hashable, Codable, CaseIterable {
+    @nonexhaustive public enum Kind: String, Sendable, Hashable, Codable, CaseIterable {
         /// The manifold was added. It has not started yet.
         case installed
         /// The manifold was removed, after its worker had ended.
@@ -31,10 +31,14 @@ public struct EngineEvent: Sendable, Hashable {
         case resumed
         /// The start function or the worker did not end in time. The engine continues without waiting for it.
         case abandoned
+        /// The worker has reported that it is degraded. `reason` says why.
+        case degraded
+        /// The degraded worker has reported that it works fully again. A stop ends the condition without this event.
+        case recovered
         /// Something is wrong, but nothing has stopped because of it. `reason` describes the problem. If the problem
-        /// concerns the engine itself, `manifold` is an empty string.
+        /// concerns the engine itself, `manifold` is nil.
         case warning
-        /// The state of the engine changed. The `manifold` of this event is an empty string.
+        /// The state of the engine changed. The `manifold` of this event is nil.
         case engine
     }
 
@@ -42,8 +46,8 @@ public struct EngineEvent: Sendable, Hashable {
     public var at: Duration
     /// What happened.
     public var kind: Kind
-    /// The name of the manifold, or an empty string if the event is about the engine.
-    public var manifold: String
+    /// The name of the manifold. Nil if the event is about the engine.
+    public var manifold: String?
     /// How often a manifold with this name had been started when the event occurred. 0 for events of the engine.
     public var generation: Int = 0
     /// The number of failures in a row, plus 1. So this is 1 during the first attempt to start. It is 0 if the event is
@@ -76,8 +80,8 @@ extension EngineEvent {
     /// Writes the event to `logger`. If `level` and `message` are set, they replace the event's own level and text.
     func log(to logger: Logger, level: Logger.Level? = nil, message: String? = nil) {
         var metadata: Logger.Metadata = ["event": "\(self.nameInLog)"]
-        if !self.manifold.isEmpty {
-            metadata["manifold"] = "\(self.manifold)"
+        if let manifold = self.manifold {
+            metadata["manifold"] = "\(manifold)"
             metadata["generation"] = "\(self.generation)"
             metadata["attempt"] = "\(self.attempt)"
         }
@@ -103,22 +107,23 @@ extension EngineEvent {
     }
 
     private var subject: String {
-        switch self.kind {
-        case .engine: "the engine is \(self.engineState.rawValue)"
+        if self.kind == .engine { return "the engine is \(self.engineState.rawValue)" }
         // For a warning, `log(to:)` appends the reason directly, so that the name and the reason form one sentence.
-        case .warning: self.manifold.isEmpty ? "" : "\(self.manifold) "
-        default: "\(self.manifold) \(self.kind.rawValue)"
-        }
+        return (self.manifold.map { "\($0) " } ?? "") + (self.kind == .warning ? "" : self.kind.rawValue)
     }
 }
 
 extension EngineEvent.Kind {
+    /// Whether an event of this kind belongs to the history of a manifold's states.
+    var isTransition: Bool { self != .warning && self != .degraded && self != .recovered }
+
     /// Returns the log level of an event. The level is `error` if an operator may have to react, for example to a
     /// failure after which the manifold does not restart.
     func logLevel(hasError: Bool, willRetry: Bool) -> Logger.Level {
         switch self {
         case .installed, .starting, .stopping: .debug
-        case .started, .ready, .bounced, .resumed, .uninstalled, .engine: .info
+        case .started, .ready, .bounced, .resumed, .uninstalled, .recovered, .engine: .info
+        case .degraded: .warning
         case .stopped: hasError ? .error : .info
         case .failed: willRetry ? .warning : .error
         case .warning: hasError ? .error : .warning

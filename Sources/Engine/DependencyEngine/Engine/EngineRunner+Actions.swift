@@ -141,9 +141,10 @@ extension EngineRunner {
         self.events.send(engineEvent)
         if isLogged {
             var entry = LogEntry(event: engineEvent, recorded: lines)
-            if self.machine.speaksOfPrograms {
-                entry.message = self.machine.programLine(for: event, engineEvent)
-                if entry.message == nil { entry.level = .debug }
+            switch self.wording.line(for: engineEvent, of: self.machine.summary(for: event)) {
+            case .standard: break
+            case .hidden: entry.level = .debug
+            case .text(let message): entry.message = message
             }
             self.events.log(entry)
         }

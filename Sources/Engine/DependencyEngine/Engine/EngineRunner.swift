@@ -46,8 +46,10 @@ package actor EngineRunner {
     var readyWaits = ReadyWaits()
     /// The ids of the `waiters` that wait for `Condition.settled`.
     var settleWaits: [UInt64] = []
-    /// The `waiters` that must be checked again after new stops, by their ids.
+    /// The `waiters` that must be checked again while workers stop, by their ids.
     var checkedWaits: [UInt64: CheckedWait] = [:]
+    /// The keys of `checkedWaits` whose tasks can delay a stop.
+    var delayingWaits: Set<UInt64> = []
     /// In a test, the real time after which a wait fails with an explanation.
     package var testWaitLimit: Duration?
     var lastWaiter: UInt64 = 0
@@ -56,18 +58,26 @@ package actor EngineRunner {
     private(set) var callerPriority = TaskPriority.medium
     private var finishWaiter: CheckedContinuation<Void, Never>?
 
+    package nonisolated let wording: any EngineWording
+
     /// All engines run on one thread, which no worker uses.
     package nonisolated var unownedExecutor: UnownedSerialExecutor { EngineThread.shared.asUnownedSerialExecutor() }
 
-    init(configuration: EngineConfiguration, logger: Logger, metrics: (any MetricsFactory)?, clock: any Clock<Duration>)
-    {
+    init(
+        configuration: EngineConfiguration,
+        logger: Logger,
+        metrics: (any MetricsFactory)?,
+        clock: any Clock<Duration>,
+        wording: any EngineWording = StandardWording()
+    ) {
         self.logger = logger
         self.metrics = metrics.map { EngineMetrics($0) }
         let clock = EngineClock(clock)
         self.clock = clock
         self.workerLog = EngineLog(logger, configuration, clock: clock)
         self.testWaitLimit = clock.isReal ? nil : .seconds(45)
-        self.machine = EngineMachine(configuration: configuration)
+        self.wording = wording
+        self.machine = EngineMachine(configuration: configuration, wording: wording)
     }
 
     func run() async throws {
@@ -238,7 +248,7 @@ extension EngineRunner {
 
     /// Reports a problem of the engine itself, or of a prefix, as a warning event. The engine uses this method instead
     /// of logging directly, because a log handler may block.
-    func warn(_ problem: String, about name: String = "", error: String? = nil) {
+    func warn(_ problem: String, about name: String? = nil, error: String? = nil) {
         let event = EngineEvent(
             at: self.clock.elapsed,
             kind: .warning,

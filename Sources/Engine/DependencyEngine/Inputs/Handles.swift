@@ -16,26 +16,27 @@ public struct Deferred<Value: Sendable>: Sendable {
     /// is inlined into its caller. The cast is much faster there, because the compiler knows the type `Value`.
     @usableFromInline var output: AnyObject? { self.source.content.value }
 
-    /// Returns the provider's value. If the provider is not ready, waits until it is, but no longer than `timeout`.
+    /// Returns the provider's value. If the provider is not ready, waits until it is, but no longer than `limit`.
     ///
     /// If the calling worker is not ready yet, `Engine.why(_:)` names the provider as the cause. If the calling worker
     /// then fails, the engine restarts it as soon as the provider is ready, without waiting for the end of the restart
     /// delay.
     ///
-    /// - Throws: `InputError.timedOut` after `timeout`, `InputError.notAvailable` if the engine ends, and
+    /// - Throws: `EngineError` with the code `notReady` after `limit`, or with `ended` if the engine ends.
     ///   `CancellationError` if the task is cancelled.
-    public func value(timeout: Duration) async throws -> Value {
+    public func value(within limit: Duration) async throws -> Value {
         if let value = self.current { return value }
         self.reportWait()
-        let (source, clock, deadline) = (self.source, self.clock, self.clock.elapsed + timeout)
+        let (source, clock, deadline) = (self.source, self.clock, self.clock.elapsed + limit)
         let waiter = source.newWaiter()
         let timer = clock.call(at: deadline) { source.wake(waiter, .timedOut) }
         defer { timer.cancel() }
         switch await source.value(waiter, isTimedOut: { clock.elapsed >= deadline }) {
         case .changed(let content):
-            guard let value = content.value?.value(as: Value.self) else { throw InputError.notAvailable(source.name) }
+            guard let value = content.value?.value(as: Value.self) else { throw EngineError.ended }
             return value
-        case .timedOut: throw InputError.timedOut(source.name, timeout)
+        case .timedOut:
+            throw EngineError.notReady(manifold: source.name, cause: "it was not available within \(limit)")
         case .cancelled: throw CancellationError()
         }
     }

@@ -1,21 +1,36 @@
 /// Something that a manifold needs. Pass inputs as `needs:` when you declare a manifold.
 ///
-/// Usually this is a `Resource`, one of its variants such as `.optional`, or `.all(of:)`.
+/// Usually this is a `Resource`, one of its variants such as `.optional`, or `.all(of:)`. Only the engine's own types
+/// conform to this protocol.
 public protocol Input: Sendable {
     /// The type of the argument that the start function receives for this input.
     associatedtype Received: Sendable
 
+    /// Not part of the public interface.
+    var _definition: _InputDefinition<Received> { get }
+}
+
+/// What the engine needs to know about an `Input`. Not part of the public interface.
+public struct _InputDefinition<Received: Sendable> {
+    fileprivate let edges: [InputEdge]
+    fileprivate let receive: (InputValues) throws -> Received
+
+    package init(_ edges: [InputEdge], receive: @escaping (InputValues) throws -> Received) {
+        (self.edges, self.receive) = (edges, receive)
+    }
+}
+
+extension Input {
     /// The dependencies that this input adds to the manifold: one for each resource or `ResourceGroup`.
-    var edges: [InputEdge] { get }
+    package var edges: [InputEdge] { self._definition.edges }
 
     /// Returns the argument that the start function receives for this input. Throws an error if a required value is not
     /// available.
-    @_documentation(visibility: internal)
-    func received(from values: InputValues) throws(InputError) -> Received
+    package func received(from values: InputValues) throws -> Received { try self._definition.receive(values) }
 }
 
 /// How a manifold depends on an input.
-public enum InputKind: String, Sendable, Hashable, Codable, CaseIterable {
+@nonexhaustive public enum InputKind: String, Sendable, Hashable, Codable, CaseIterable {
     /// The manifold runs only while the provider is ready.
     case required
     /// The manifold also runs without the provider. It restarts when the provider becomes ready, stops or restarts.
@@ -23,11 +38,17 @@ public enum InputKind: String, Sendable, Hashable, Codable, CaseIterable {
     /// The manifold receives a handle, which contains a value while the provider is ready. The manifold also runs
     /// without the provider, and does not restart when the provider starts, stops or restarts.
     case deferred
+    /// The manifold starts only while the provider is ready. It receives a handle, and keeps running when the provider
+    /// stops.
+    case after
+
+    /// Whether the manifold starts only while the provider is ready.
+    package var isRequiredAtStart: Bool { self == .required || self == .after }
 }
 
 /// A dependency of a manifold on one resource, or on all members of a `ResourceGroup`. Inputs such as `Resource` and
 /// `GroupInput` create these values.
-public struct InputEdge: Sendable {
+package struct InputEdge: Sendable {
     /// The name of the resource or of the group.
     package var name: String
     /// The name as it was written in the declaration, before the engine added a prefix such as `tenants/north/`.
@@ -37,8 +58,6 @@ public struct InputEdge: Sendable {
     /// The type of the value that the manifold expects. `Engine.install` throws an error if the provider declares
     /// another type.
     package let valueType: any Sendable.Type
-    /// Whether a required input is required only at the start; see `Resource.after`.
-    package let isAfter: Bool
     /// Whether `name` is the name of a `ResourceGroup`. If so, the manifold depends on all members of the group.
     package let isGroup: Bool
     /// Set if the input is a `Setting`. Such an input has a value of its own, and depends on no manifold.
@@ -68,41 +87,17 @@ public struct InputEdge: Sendable {
         self.setting = setting
     }
 
-    package init(
-        name: String,
-        kind: InputKind,
-        valueType: any Sendable.Type,
-        isAfter: Bool = false,
-        isGroup: Bool = false
-    ) {
+    package init(name: String, kind: InputKind, valueType: any Sendable.Type, isGroup: Bool = false) {
         self.name = name
         self.declaredName = name
         self.kind = kind
         self.valueType = valueType
-        self.isAfter = isAfter
         self.isGroup = isGroup
     }
 }
 
-/// Why an input has no value.
-public enum InputError: Error, Sendable, Hashable, CustomStringConvertible {
-    /// The provider with this name has no value, for example because it is not ready.
-    case notAvailable(String)
-    /// The provider with this name was not ready in time.
-    case timedOut(String, Duration)
-
-    /// One sentence for the log.
-    public var description: String {
-        switch self {
-        case .notAvailable(let name): "\(name) is not available"
-        case .timedOut(let name, let timeout): "\(name) was not available within \(timeout)"
-        }
-    }
-}
-
 /// The values of all inputs of a manifold, for one call of its start function.
-@_documentation(visibility: internal)
-public struct InputValues: Sendable {
+package struct InputValues: Sendable {
     /// What the manifold receives from one provider.
     struct Entry: Sendable {
         enum Content: Sendable {
@@ -169,4 +164,8 @@ extension Output {
 extension InputValues {
     /// The manifold that starts.
     package var manifold: Manifold { self.worker.manifold.value }
+}
+
+extension EngineError {
+    static func missingInput(_ name: String) -> Self { .notReady(manifold: name, cause: "it has provided no value") }
 }

@@ -18,26 +18,24 @@ public struct Resource<Value: Sendable>: Input, Hashable {
 
     /// A deferred input for this resource. The start function receives `Deferred<Value>`, a handle that contains the
     /// value while the provider is ready.
-    public var deferred: DeferredInput<Value> { DeferredInput(resource: self) }
+    public var deferred: DeferredInput<Value> { DeferredInput(resource: self, kind: .deferred) }
 
     /// An input that is required only at the start. The manifold starts after the provider is ready, and keeps running
     /// while the provider restarts. The start function receives `Deferred<Value>`.
-    public var after: DeferredInput<Value> { DeferredInput(resource: self, isAfter: true) }
+    public var after: DeferredInput<Value> { DeferredInput(resource: self, kind: .after) }
 
     /// Returns the resource with this name under `prefix`. Use the result to refer to the resource from outside the
     /// graph with that prefix.
     public func under(_ prefix: String) -> Resource { Resource("\(prefix)/\(self.name)") }
 
-    /// One required dependency on the provider.
-    public var edges: [InputEdge] { [InputEdge(name: self.name, kind: .required, valueType: Value.self)] }
-
-    /// Returns the provider's value.
-    ///
-    /// - Throws: `InputError.notAvailable` if `values` has no value of the provider.
-    @_documentation(visibility: internal)
-    public func received(from values: InputValues) throws(InputError) -> Value {
-        guard let value = values.value(of: self.name, as: Value.self) else { throw .notAvailable(self.name) }
-        return value
+    /// Not part of the public interface.
+    public var _definition: _InputDefinition<Value> {
+        _InputDefinition([InputEdge(name: self.name, kind: .required, valueType: Value.self)]) { values in
+            guard let value = values.value(of: self.name, as: Value.self) else {
+                throw EngineError.missingInput(self.name)
+            }
+            return value
+        }
     }
 }
 
@@ -48,13 +46,11 @@ public struct Resource<Value: Sendable>: Input, Hashable {
 public struct OptionalInput<Value: Sendable>: Input, Hashable {
     let resource: Resource<Value>
 
-    /// One optional dependency on the provider.
-    public var edges: [InputEdge] { [InputEdge(name: self.resource.name, kind: .optional, valueType: Value.self)] }
-
-    /// Returns the provider's value, or nil if the provider is not ready. Never throws.
-    @_documentation(visibility: internal)
-    public func received(from values: InputValues) throws(InputError) -> Value? {
-        values.value(of: self.resource.name, as: Value.self)
+    /// Not part of the public interface.
+    public var _definition: _InputDefinition<Value?> {
+        _InputDefinition([InputEdge(name: self.resource.name, kind: .optional, valueType: Value.self)]) {
+            $0.value(of: self.resource.name, as: Value.self)
+        }
     }
 }
 
@@ -62,25 +58,17 @@ public struct OptionalInput<Value: Sendable>: Input, Hashable {
 /// See `Deferred`.
 public struct DeferredInput<Value: Sendable>: Input, Hashable {
     let resource: Resource<Value>
-    var isAfter = false
+    let kind: InputKind
 
-    /// One dependency on the provider.
-    public var edges: [InputEdge] {
-        [
-            InputEdge(
-                name: self.resource.name,
-                kind: self.isAfter ? .required : .deferred,
-                valueType: Value.self,
-                isAfter: self.isAfter
-            )
-        ]
+    /// Not part of the public interface.
+    public var _definition: _InputDefinition<Deferred<Value>> {
+        _InputDefinition(
+            [InputEdge(name: self.resource.name, kind: self.kind, valueType: Value.self)],
+            receive: self.handle
+        )
     }
 
-    /// Returns a handle to the provider's current and future values.
-    ///
-    /// - Throws: `InputError.notAvailable` if `values` has no handle for the provider.
-    @_documentation(visibility: internal)
-    public func received(from values: InputValues) throws(InputError) -> Deferred<Value> {
+    private func handle(in values: InputValues) throws -> Deferred<Value> {
         let provider = values.fullName(of: self.resource.name)
         for entry in values.entries where entry.provider == provider {
             guard case .deferred(let cell) = entry.content else { continue }
@@ -88,7 +76,7 @@ public struct DeferredInput<Value: Sendable>: Input, Hashable {
                 worker?.sendUnlessEnded(.awaitsInput(cell.name))
             }
         }
-        throw .notAvailable(self.resource.name)
+        throw EngineError.missingInput(self.resource.name)
     }
 }
 
@@ -106,16 +94,12 @@ public struct DeferredInput<Value: Sendable>: Input, Hashable {
 /// ready, because that happens only after the start function has returned. The worker's method `run` must not wait
 /// until the engine has ended, because the engine waits for this method to return.
 public struct EngineInput: Input, Hashable {
-    /// A single placeholder that marks the manifold as needing the engine. It adds no dependency on another manifold.
-    public var edges: [InputEdge] { [.engine] }
-
-    /// Returns the engine that runs the manifold.
-    ///
-    /// - Throws: `InputError.notAvailable` if `values` has no engine.
-    @_documentation(visibility: internal)
-    public func received(from values: InputValues) throws(InputError) -> Engine {
-        for entry in values.entries { if case .engine(let engine) = entry.content { return engine } }
-        throw .notAvailable("the engine")
+    /// Not part of the public interface.
+    public var _definition: _InputDefinition<Engine> {
+        _InputDefinition([.engine]) { values in
+            for entry in values.entries { if case .engine(let engine) = entry.content { return engine } }
+            throw EngineError.missingInput("the engine")
+        }
     }
 }
 
@@ -151,17 +135,28 @@ public struct ResourceGroup<Value: Sendable>: Sendable, Hashable {
 public struct GroupInput<Value: Sendable>: Input, Hashable {
     let group: ResourceGroup<Value>
 
-    /// One dependency on all members of the group.
-    public var edges: [InputEdge] {
-        [InputEdge(name: self.group.name, kind: .optional, valueType: Value.self, isGroup: true)]
-    }
+    /// The same input, with the full name of each member beside its value.
+    public var withNames: NamedGroupInput<Value> { NamedGroupInput(group: self.group) }
 
-    /// Returns the members' values, ordered by the members' names. Never throws.
-    @_documentation(visibility: internal)
-    public func received(from values: InputValues) throws(InputError) -> [Value] {
-        let group = values.fullName(of: self.group.name, isGroup: true)
-        return values.entries.sorted { $0.provider < $1.provider }.compactMap { entry in
-            if case .member(let output, group) = entry.content { output.value(as: Value.self) } else { nil }
+    /// Not part of the public interface.
+    public var _definition: _InputDefinition<[Value]> {
+        _InputDefinition(self.withNames.edges) { try self.withNames.received(from: $0).map(\.value) }
+    }
+}
+
+/// The names and values of all ready members of a group, ordered by the names. See `GroupInput.withNames`.
+public struct NamedGroupInput<Value: Sendable>: Input, Hashable {
+    let group: ResourceGroup<Value>
+
+    /// Not part of the public interface.
+    public var _definition: _InputDefinition<[(name: String, value: Value)]> {
+        let edge = InputEdge(name: self.group.name, kind: .optional, valueType: Value.self, isGroup: true)
+        return _InputDefinition([edge]) { values in
+            let group = values.fullName(of: self.group.name, isGroup: true)
+            return values.entries.sorted { $0.provider < $1.provider }.compactMap { entry in
+                guard case .member(let output, group) = entry.content else { return nil }
+                return output.value(as: Value.self).map { (entry.provider, $0) }
+            }
         }
     }
 }
@@ -170,17 +165,11 @@ public struct GroupInput<Value: Sendable>: Input, Hashable {
 public struct AllInputs<Value: Sendable>: Input, Hashable {
     let resources: [Resource<Value>]
 
-    /// One required dependency on each provider.
-    public var edges: [InputEdge] { self.resources.flatMap(\.edges) }
-
-    /// Returns the providers' values.
-    ///
-    /// - Throws: `InputError.notAvailable` if `values` lacks the value of a provider.
-    @_documentation(visibility: internal)
-    public func received(from values: InputValues) throws(InputError) -> [Value] {
-        var received: [Value] = []
-        for resource in self.resources { received.append(try resource.received(from: values)) }
-        return received
+    /// Not part of the public interface.
+    public var _definition: _InputDefinition<[Value]> {
+        _InputDefinition(self.resources.flatMap(\.edges)) { values in
+            try self.resources.map { try $0.received(from: values) }
+        }
     }
 }
 
@@ -203,13 +192,13 @@ extension Input {
 
 /// Required inputs of any type, whose values the manifold does not receive.
 package struct NamedInputs: Input {
-    package let edges: [InputEdge]
+    private let inputs: [InputEdge]
 
     package init(required: [String], after: [String]) {
-        self.edges = (required + after).map {
-            InputEdge(name: $0, kind: .required, valueType: Self.self, isAfter: after.contains($0))
+        self.inputs = (required + after).map {
+            InputEdge(name: $0, kind: after.contains($0) ? .after : .required, valueType: Self.self)
         }
     }
 
-    package func received(from values: InputValues) {}
+    package var _definition: _InputDefinition<Void> { _InputDefinition(self.inputs) { _ in } }
 }

@@ -10,7 +10,7 @@ struct Caller: Sendable {
     var tenures: [TenureID] = []
 
     /// The program or test that has created the engine. It works on the top level.
-    static let program = Caller()
+    static let creator = Caller()
 
     /// Returns the full name of a manifold or prefix that the caller installs.
     func ownName(_ name: String) -> String { self.prefixes.last.map { "\($0)/\(name)" } ?? name }
@@ -42,7 +42,7 @@ struct Caller: Sendable {
 extension EngineMachine {
     /// Describes the worker of a manifold that is starting.
     func caller(_ id: ManifoldID) -> Caller {
-        guard let manifold = self.nodes[id].manifold else { return .program }
+        guard let manifold = self.nodes[id].manifold else { return .creator }
         return Caller(
             scopes: self.nameResolver().scopes(from: manifold.prefix),
             edges: manifold.edges,
@@ -80,7 +80,7 @@ extension EngineMachine {
     }
 
     /// Throws an error if the caller may no longer change the graph.
-    func checkTenures(of caller: Caller) throws(InstallError) {
+    func checkTenures(of caller: Caller) throws(EngineError) {
         guard caller.tenures.contains(where: { self.tenures[$0] == nil }) else { return }
         throw self.acceptsManifolds ? .tenureEnded : .ended
     }

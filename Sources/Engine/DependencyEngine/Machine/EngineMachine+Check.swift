@@ -1,7 +1,7 @@
 /// Checks a change of the graph before it is applied. In all these methods, `manifolds` contains the manifolds that the
 /// change adds, and `leaving` those that it removes.
 extension EngineMachine {
-    func check(_ manifolds: [SharedManifold], without leaving: Set<ManifoldID>) throws(InstallError) {
+    func check(_ manifolds: [SharedManifold], without leaving: Set<ManifoldID>) throws(EngineError) {
         let indices = try self.checkNames(manifolds, without: leaving)
         for manifold in manifolds {
             guard let problem = manifold.policy.problem ?? manifold.deadlineProblem ?? manifold.optionProblem else {
@@ -34,7 +34,7 @@ extension EngineMachine {
     private func checkNames(
         _ manifolds: [SharedManifold],
         without leaving: Set<ManifoldID>
-    ) throws(InstallError) -> [String: Int] {
+    ) throws(EngineError) -> [String: Int] {
         var indices = [String: Int](minimumCapacity: manifolds.count)
         for (index, manifold) in manifolds.enumerated() {
             let name = manifold.name
@@ -50,7 +50,7 @@ extension EngineMachine {
         _ manifolds: [SharedManifold],
         _ indices: [String: Int],
         without leaving: Set<ManifoldID>
-    ) throws(InstallError) {
+    ) throws(EngineError) {
         for manifold in manifolds {
             for edge in manifold.edges where !edge.isGroup {
                 if let providerIndex = indices[edge.name] {
@@ -72,14 +72,14 @@ extension EngineMachine {
         }
     }
 
-    private static func checkInputs(of user: SharedManifold, against provider: SharedManifold) throws(InstallError) {
+    private static func checkInputs(of user: SharedManifold, against provider: SharedManifold) throws(EngineError) {
         for edge in user.edges where !edge.isGroup && edge.name == provider.name {
             try self.check(edge, of: user, against: provider)
         }
     }
 
     private static func check(_ edge: InputEdge, of user: SharedManifold, against provider: SharedManifold)
-        throws(InstallError)
+        throws(EngineError)
     {
         guard ObjectIdentifier(edge.valueType) != ObjectIdentifier(provider.outputType),
             edge.valueType != NamedInputs.self
@@ -94,7 +94,7 @@ extension EngineMachine {
 
     /// Throws an error if two manifolds use a group with different types, or if a member provides a value of another
     /// type than its group.
-    private func checkGroups(_ manifolds: [SharedManifold], without leaving: Set<ManifoldID>) throws(InstallError) {
+    private func checkGroups(_ manifolds: [SharedManifold], without leaving: Set<ManifoldID>) throws(EngineError) {
         var known: [String: GroupEdge] = [:]
         for manifold in manifolds {
             for edge in manifold.groups
@@ -114,8 +114,7 @@ extension EngineMachine {
         }
     }
 
-    private static func groupMismatch(_ edge: GroupEdge, of manifold: SharedManifold, other: GroupEdge) -> InstallError
-    {
+    private static func groupMismatch(_ edge: GroupEdge, of manifold: SharedManifold, other: GroupEdge) -> EngineError {
         .groupMismatch(
             group: edge.group,
             provided: "\(edge.valueType)",
@@ -147,7 +146,7 @@ extension EngineMachine {
     /// Throws an error if manifolds need each other in a cycle of required or optional inputs.
     ///
     /// Each new cycle contains at least one new manifold, so the search starts only from the new ones.
-    private func checkCycles(_ manifolds: [SharedManifold], without leaving: Set<ManifoldID>) throws(InstallError) {
+    private func checkCycles(_ manifolds: [SharedManifold], without leaving: Set<ManifoldID>) throws(EngineError) {
         let added = Dictionary(uniqueKeysWithValues: manifolds.map { ($0.name, $0) })
         var newMembers: [String: [String]] = [:]
         for manifold in manifolds {
@@ -173,7 +172,7 @@ extension EngineMachine {
             throw .cycle(
                 rotated.map { name in
                     let site = (added[name] ?? self.futureManifold(name, without: leaving))?.site
-                    return InstallError.Step(name: name, site: site ?? "not installed")
+                    return (name, site ?? "not installed")
                 }
             )
         }

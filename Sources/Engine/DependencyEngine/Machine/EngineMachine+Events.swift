@@ -68,7 +68,7 @@ extension EngineMachine {
         willRetry: Bool = false
     ) {
         let generation = self.nodes[id].generation
-        if kind != .warning {
+        if kind.isTransition {
             self.history.record(
                 .init(at: self.now, manifold: id, generation: generation, kind: kind, willRetry: willRetry)
             )
@@ -80,7 +80,7 @@ extension EngineMachine {
             generation: generation,
             attempt: self.nodes[id].failures.inARow + 1,
             details: details,
-            isDone: self.speaksOfPrograms && self.nodes[id].isJob && self.nodes[id].readySince != nil
+            isDone: self.nodes[id].isJob && self.nodes[id].readySince != nil
         )
         self.actions.append(.event(event))
     }
@@ -106,7 +106,7 @@ extension EngineMachine {
     /// - Parameter includingCauses: If a worker stops because its input stops, whether the text also says why that
     ///   input stops. This explanation depends on the current state of other manifolds.
     package func engineEvent(from event: MachineEvent, includingCauses: Bool = true) -> EngineEvent {
-        var engineEvent = EngineEvent(at: self.now, kind: event.kind, manifold: "", engineState: event.engineState)
+        var engineEvent = EngineEvent(at: self.now, kind: event.kind, engineState: event.engineState)
         if let id = event.manifold {
             engineEvent.manifold = self.nodes[id].name
             engineEvent.generation = event.generation
@@ -130,7 +130,8 @@ extension EngineMachine {
     }
 
     func text(of reason: StopReason, includingCauses: Bool = true) -> String {
-        if self.speaksOfPrograms, let text = self.programText(of: reason) { return text }
+        let input: String? = if case .inputStopped(let id) = reason { self.nodes[id].name } else { nil }
+        if let text = self.wording.text(of: reason, input: input) { return text }
         return switch reason {
         case .bounceRequested: "bounced on request"
         case .bounceRequestedByWorker: "its worker asked for a restart"
@@ -142,7 +143,7 @@ extension EngineMachine {
         case .failed: "it failed"
         case .startTooSlow: "its start took too long"
         case .readyTooSlow: "it was not ready in time"
-        case .parked: "parked on request"
+        case .parked: self.wording.parkedText
         case .uninstalled: "uninstalled"
         case .replaced: "replaced by another declaration"
         case .shutdown: "the engine shuts down"

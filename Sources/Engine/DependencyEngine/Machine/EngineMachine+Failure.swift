@@ -16,7 +16,7 @@ extension EngineMachine {
         if failure.isError, readySince != nil { self.stopFailed(id, message) }
         switch failure.kind {
         case .parked:
-            let error = failure.cause.map { KnownSecrets.hide(in: "\($0)") }
+            let error = failure.cause.map { KnownSecrets.hide(in: $0.readableText) }
             // Do not park the manifold if one of its inputs became ready during this start attempt. The attempt may
             // have just missed that input. The input is already ready, so no later event would start the parked
             // manifold again.

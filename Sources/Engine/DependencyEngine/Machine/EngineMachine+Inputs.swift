@@ -2,7 +2,11 @@
 /// constant time.
 extension EngineMachine {
     mutating func addInput(_ input: MachineNode.Input, to id: ManifoldID) {
-        let dependent = MachineNode.Dependent(manifold: id, input: self.nodes[id].inputs.count, isAfter: input.isAfter)
+        let dependent = MachineNode.Dependent(
+            manifold: id,
+            input: self.nodes[id].inputs.count,
+            isAfter: input.kind == .after
+        )
         var input = input
         input.position = self.changeDependents(of: input) { dependents in
             dependents.append(dependent)

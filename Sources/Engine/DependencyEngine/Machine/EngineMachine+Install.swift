@@ -107,7 +107,7 @@ extension EngineMachine {
         self.nodes[id].inputs.reserveCapacity(manifold.edges.count)
         for edge in manifold.edges where !edge.isGroup {
             let provider = self.identify(edge.name)
-            self.addInput(MachineNode.Input(provider: provider, kind: edge.kind, isAfter: edge.isAfter), to: id)
+            self.addInput(MachineNode.Input(provider: provider, kind: edge.kind), to: id)
         }
         self.nodes[id].manifold = manifold
         if let prefix = manifold.name.parentPrefix { self.scopes.change(prefix) { $0.members.insert(id) } }
@@ -148,6 +148,7 @@ extension EngineMachine {
         // as the cause.
         bare.endReason = old.endReason
         bare.stopError = old.stopError
+        if let error = old.stopError { self.failedRemovals[old.name] = error }
         self.changeNode(id) { $0 = bare }
     }
 }

@@ -8,7 +8,7 @@ struct Borrower: Sendable {
     var lenders: [ManifoldID] = []
 }
 
-/// The rules for loans. A loan is one call of `Engine.withValue`, and counts as a user of the value.
+/// The rules for loans. A loan counts as a user of the value.
 extension EngineMachine {
     /// Whether a new worker can borrow: it has the input `.engine`, or receives a value that may contain the engine.
     func canBorrow(_ id: ManifoldID) -> Bool {
@@ -36,7 +36,8 @@ extension EngineMachine {
         var (missing, work) = (Set([id]), [id])
         while let next = work.popLast() {
             if self.nodes[next].isOff { return next }
-            for input in self.nodes[next].inputs where input.kind == .required && !self.nodes[input.provider].isReady {
+            for input in self.nodes[next].inputs
+            where input.kind.isRequiredAtStart && !self.nodes[input.provider].isReady {
                 if missing.insert(input.provider).inserted { work.append(input.provider) }
             }
         }

@@ -114,7 +114,7 @@ extension EngineMachine {
     }
 
     private func requiringDependent(of id: ManifoldID) -> MachineNode.Dependent? {
-        self.nodes[id].dependents.first { self.nodes[$0.manifold].inputs[$0.input].kind == .required }
+        self.nodes[id].dependents.first { self.nodes[$0.manifold].inputs[$0.input].kind.isRequiredAtStart }
     }
 
     private mutating func warnAboutMissingName(_ id: ManifoldID) {
@@ -225,7 +225,7 @@ extension EngineMachine {
         return switch self.nodes[id].hold {
         case .parkedByVerdict: self.nodes[id].inputs
         case .failedTooOften: self.nodes[id].inputs.filter { $0.kind != .deferred }
-        case .backingOff, .parkedOnRequest, nil: self.nodes[id].inputs.filter { $0.kind == .required }
+        case .backingOff, .parkedOnRequest, nil: self.nodes[id].inputs.filter { $0.kind.isRequiredAtStart }
         }
     }
 
@@ -248,7 +248,7 @@ extension EngineMachine {
         case .parkedByVerdict, .failedTooOften:
             if !inputs.contains(where: { inputObstacle($0) == nil }) { return id }
         }
-        for input in inputs where input.kind == .required {
+        for input in inputs where input.kind.isRequiredAtStart {
             if let obstacle = inputObstacle(input) { return obstacle }
         }
         return nil

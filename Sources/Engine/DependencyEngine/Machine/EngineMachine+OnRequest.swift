@@ -18,8 +18,10 @@ extension EngineMachine {
         var work = [id]
         while let next = work.popLast() {
             self.resume(next)
-            work += self.nodes[next].inputs.filter { $0.kind == .required && self.isWaitingForRequest($0.provider) }
-                .map(\.provider)
+            work += self.nodes[next].inputs.filter {
+                $0.kind.isRequiredAtStart && self.isWaitingForRequest($0.provider)
+            }
+            .map(\.provider)
         }
     }
 }

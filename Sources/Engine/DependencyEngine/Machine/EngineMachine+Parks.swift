@@ -67,7 +67,7 @@ extension EngineMachine {
     func message(for request: OperatorRequest, name: String) throws(EngineError) -> EngineMessage {
         let ids = try self.manifolds(called: name)
         if request == .resume, let parked = self.scopes.parkedPrefix(above: name) {
-            throw .notReady(manifold: name, cause: "its prefix \(parked) is parked; resume that first")
+            throw .parkedPrefix(parked, above: name)
         }
         return switch request {
         case .park where self.isPrefix(name): .parkPrefix(name)

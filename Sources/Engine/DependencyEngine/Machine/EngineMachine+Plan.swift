@@ -13,19 +13,19 @@ struct GraphPlan {
     /// The prefixes that must be parked before their workers start.
     var parkedPrefixes: [String] = []
     /// The nested prefixes that keep their old workers, because their new declarations are not valid.
-    var rejected: [String: InstallError] = [:]
+    var rejected: [String: EngineError] = [:]
 }
 
 /// The `plan` methods check a change of the graph, and determine which manifolds it replaces. They change nothing;
 /// `apply` carries out the plan.
 extension EngineMachine {
-    func plan(installing graph: Graph, owner: ScopeOwner, by caller: Caller = .program) throws(InstallError)
+    func plan(installing graph: Graph, owner: ScopeOwner, by caller: Caller = .creator) throws(EngineError)
         -> GraphPlan
     {
         try self.plan(caller.place(graph), owner: owner, replacing: self.emptyPlan(for: caller))
     }
 
-    func plan(reloading graph: Graph) throws(InstallError) -> GraphPlan {
+    func plan(reloading graph: Graph) throws(EngineError) -> GraphPlan {
         let previous = self.reloadedNames.compactMap { self.ids[$0] }
         let prefixes = self.scopes.all.filter { $0.value.declaration?.owner == .reloadedGraph }.keys
         let removal = GraphPlan(previous: Set(previous), previousPrefixes: Set(prefixes), isReload: true)
@@ -33,17 +33,17 @@ extension EngineMachine {
     }
 
     /// Plans the removal of one manifold, or of a prefix that was installed at run time.
-    func plan(removing given: String, by caller: Caller = .program) throws(InstallError) -> GraphPlan {
+    func plan(removing given: String, by caller: Caller = .creator) throws(EngineError) -> GraphPlan {
         try self.checkTenures(of: caller)
         let name = self.fullName(of: given, for: caller)
-        guard caller.owns(name) else { throw .notInstalled(caller.ownName(given)) }
+        guard caller.owns(name) else { throw .unknownManifold(caller.ownName(given)) }
         // `name` can be both a manifold and a prefix that was installed at run time, such as a tenant. In that case,
         // remove the prefix and not the manifold.
         let isTenant = self.scopes[name]?.declaration?.owner == .runTime
         if !isTenant, let id = self.ids[name], self.futureManifold(id, without: []) != nil {
             return GraphPlan(previous: [id])
         }
-        guard self.scopes[name]?.declaration != nil else { throw .notInstalled(name) }
+        guard self.scopes[name]?.declaration != nil else { throw .unknownManifold(name) }
         var plan = try self.plan(removingPrefix: name)
         plan.previous.formUnion(self.addedManifolds(in: plan.previousPrefixes))
         return plan
@@ -51,7 +51,7 @@ extension EngineMachine {
 
     /// Plans the update of a prefix that was installed at run time. `graph` is the new declaration of the prefix. A
     /// nested prefix whose new declaration is not valid keeps its old workers.
-    func plan(updating given: String, to declared: Graph, by caller: Caller = .program) throws(InstallError)
+    func plan(updating given: String, to declared: Graph, by caller: Caller = .creator) throws(EngineError)
         -> GraphPlan
     {
         let prefix = caller.ownName(given)
@@ -83,7 +83,7 @@ extension EngineMachine {
         return try self.plan(Graph(joining: [outer] + valid), owner: .runTime, replacing: removal)
     }
 
-    private func plan(removingPrefix prefix: String) throws(InstallError) -> GraphPlan {
+    private func plan(removingPrefix prefix: String) throws(EngineError) -> GraphPlan {
         guard let declaration = self.scopes[prefix]?.declaration else { return GraphPlan() }
         guard declaration.owner == .runTime else { throw declaration.conflict }
         let prefixes = self.scopes.declared(with: prefix)
@@ -106,14 +106,14 @@ extension EngineMachine {
 
     /// Returns the plan with which an installation or an update begins. Throws an error if the caller's tenure has
     /// ended, or if its scope was removed.
-    private func emptyPlan(for caller: Caller) throws(InstallError) -> GraphPlan {
+    private func emptyPlan(for caller: Caller) throws(EngineError) -> GraphPlan {
         try self.checkTenures(of: caller)
-        if let prefix = caller.prefixes.last, self.scopes[prefix]?.declaration == nil { throw .notInstalled(prefix) }
+        if let prefix = caller.prefixes.last, self.scopes[prefix]?.declaration == nil { throw .removedScope(prefix) }
         return GraphPlan(tenures: caller.tenures)
     }
 
     /// Returns a checked plan that installs `graph`. `removal` lists the manifolds and prefixes that `graph` replaces.
-    func plan(_ graph: Graph, owner: ScopeOwner, replacing removal: GraphPlan) throws(InstallError) -> GraphPlan {
+    func plan(_ graph: Graph, owner: ScopeOwner, replacing removal: GraphPlan) throws(EngineError) -> GraphPlan {
         guard self.acceptsManifolds else { throw .ended }
         var plan = removal
         plan.scopes.merge(ScopeDeclaration.all(in: graph, owner: owner)) { given, _ in given }
@@ -159,13 +159,13 @@ extension EngineMachine {
     /// A manifold that is called `north/mailer`, but is declared outside `Graph(prefix: "north")`, counts as a second
     /// declaration of `north`. Its name suggests that it belongs to that graph, but its inputs would refer to manifolds
     /// outside it.
-    private func checkPrefixes(of graph: Graph, owner: ScopeOwner, in plan: GraphPlan) throws(InstallError) {
+    private func checkPrefixes(of graph: Graph, owner: ScopeOwner, in plan: GraphPlan) throws(EngineError) {
         var seen: [String: PrefixBlock] = [:]
         for block in graph.blocks {
             let prefix = block.prefix
             try Self.checkName(prefix, site: block.site)
             if prefix.split(separator: "/", omittingEmptySubsequences: false).contains("") {
-                throw .badName(prefix, site: block.site)
+                throw .badName(prefix, site: block.site, remedy: "each slash in a prefix must stand between two names")
             }
             if let first = seen.updateValue(block, forKey: prefix) {
                 throw ScopeDeclaration(block: first, owner: owner).conflict
@@ -186,7 +186,7 @@ extension EngineMachine {
         }
     }
 
-    private static func checkName(_ name: String, site: String) throws(InstallError) {
+    private static func checkName(_ name: String, site: String) throws(EngineError) {
         let isPrintable = name.utf8.allSatisfy { $0 >= 0x20 && $0 != 0x7F }
         guard !name.isEmpty, name.utf8.count <= 200, isPrintable else {
             throw .badName(String(name.prefix(200)), site: site)

@@ -8,7 +8,7 @@ public struct GraphChanges: Sendable {
     public var restarted: [String] = []
     /// The nested prefixes whose new declarations are not valid, each with its error. The update has left their workers
     /// unchanged, and has logged a warning for each.
-    public var rejected: [String: InstallError] = [:]
+    public var rejected: [String: EngineError] = [:]
     /// The settings in the new declarations. `isNew` is true if the previous declaration did not have this value.
     package var settings: [(value: any Sendable, isNew: Bool)] = []
 }
@@ -21,6 +21,7 @@ extension EngineMachine {
     mutating func apply(_ plan: GraphPlan, now: Duration) -> GraphChanges {
         self.now = max(self.now, now)
         self.releaseUnusedNames()
+        self.failedRemovals = [:]
         let changes = self.carryOut(plan)
         self.removeInstallsOfEndedTenures()
         return changes
@@ -110,7 +111,7 @@ extension Manifold {
     /// it. The caller must compare the settings separately.
     fileprivate func isCompatible(with other: Manifold) -> Bool {
         let hasSameInputs = self.sortedEdges.elementsEqual(other.sortedEdges) {
-            ($0.name, $0.kind, $0.isAfter, $0.isGroup) == ($1.name, $1.kind, $1.isAfter, $1.isGroup)
+            ($0.name, $0.kind, $0.isGroup) == ($1.name, $1.kind, $1.isGroup)
         }
         guard hasSameInputs, self.isFromFile && other.isFromFile || self.site == other.site,
             self.outputType == other.outputType, self.form == other.form,

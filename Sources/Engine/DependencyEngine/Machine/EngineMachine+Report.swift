@@ -34,7 +34,6 @@ extension EngineMachine {
                     kind: input.kind,
                     available: self.isAvailable(input),
                     state: self.manifoldState(input.provider),
-                    isAfter: input.isAfter ? true : nil,
                     group: self.groupName(input)
                 )
             },
@@ -51,8 +50,9 @@ extension EngineMachine {
             abandoned: self.nodes[id].abandonedCount,
             declaredAt: manifold?.site,
             origin: manifold.map { $0.value.origin ?? "built in" },
-            standby: self.nodes[id].isOff && self.nodes[id].abandonedCount == 0 ? true : nil,
-            prefix: manifold?.value.prefix
+            isStandby: self.nodes[id].isOff && self.nodes[id].abandonedCount == 0 ? true : nil,
+            prefix: manifold?.value.prefix,
+            degraded: self.degradation(of: id)
         )
     }
 
@@ -125,8 +125,10 @@ extension EngineMachine {
     private func reasonForState(_ id: ManifoldID, now: Duration) -> String? {
         guard self.nodes[id].manifold != nil else { return "not installed" }
         // Most manifolds are ready, so check this first to save time.
-        if self.nodes[id].isReady { return nil }
-        if let what = self.nodes[id].offReason { return "is a standby; waits for \(what)" + self.earlierFailures(id) }
+        if self.nodes[id].isReady { return self.degradation(of: id).map { "degraded: \($0)" } }
+        if let what = self.nodes[id].offReason {
+            return "is a standby and waits for \(what)" + self.earlierFailures(id)
+        }
         let awaited = self.nodes[id].inputs.filter(\.isAwaited).map { self.nodes[$0.provider].name }
         if self.nodes[id].isRunning, !awaited.isEmpty {
             return "waits for " + awaited.abbreviated() + self.earlierFailures(id)
@@ -135,13 +137,12 @@ extension EngineMachine {
         switch self.nodes[id].state {
         case .running(.ready): return nil
         case .running(.starting):
-            return (self.speaksOfPrograms ? "it is being started" : "its start function runs")
-                + self.earlierFailures(id)
+            return self.wording.startingText + self.earlierFailures(id)
         case .running(.started(let waitingFor)) where self.nodes[id].manifold?.isJob == true:
             if let waitingFor { return "waits for \(waitingFor)" + self.earlierFailures(id) }
             return "its work is not done yet" + self.earlierFailures(id)
         case .running(.started(let waitingFor)) where self.nodes[id].isStandby:
-            return "is a standby; waits for \(waitingFor ?? "its turn")" + self.earlierFailures(id)
+            return "is a standby and waits for \(waitingFor ?? "its turn")" + self.earlierFailures(id)
         case .running(.started(let waitingFor)):
             if case .probed = self.nodes[id].readiness {
                 let answer = waitingFor.map { "its probe fails: \($0)" } ?? "its probe has not answered yet"
@@ -159,7 +160,7 @@ extension EngineMachine {
         case .down(.parkedByVerdict(let reason)): return reason
         case .down(.failedTooOften):
             return "failed \(failures.inARow) times, last error: \(failures.lastError ?? "none")"
-        case .down(.parkedOnRequest): return self.parkReason(id) ?? self.text(of: .parked)
+        case .down(.parkedOnRequest): return self.parkReason(id) ?? self.wording.parkedText
         case .down(nil): return self.waitingText(id)
         }
     }
@@ -173,15 +174,15 @@ extension EngineMachine {
 
     private func waitingText(_ id: ManifoldID) -> String {
         guard self.state == .running else {
-            return self.speaksOfPrograms ? "the stack is not running" : "the engine is \(self.state.rawValue)"
+            return self.wording.text(of: self.state)
         }
-        let missing = self.nodes[id].inputs.filter { $0.kind == .required && !self.nodes[$0.provider].isReady }
+        let missing = self.nodes[id].inputs.filter { $0.kind.isRequiredAtStart && !self.nodes[$0.provider].isReady }
         if !missing.isEmpty {
             return "waits for " + missing.map { self.nodes[$0.provider].name }.abbreviated()
         }
         if self.nodes[id].userCount > 0 || self.nodes[id].loanCount > 0 { return self.waitingForUsersText(id) }
         if !self.hasRequiredInputs(id) {
-            return "waits for the \(self.speaksOfPrograms ? "programs" : "workers") of the old declarations to end"
+            return "waits for the \(self.wording.term("worker"))s of the old declarations to end"
         }
         guard self.nodes[id].waitsForMembers else { return "waits for its optional inputs to settle" }
         let members = self.nodes[id].inputs.filter { self.isAwaitedMember($0, of: id) }.map {
@@ -225,6 +226,10 @@ extension EngineMachine {
             var seen: Set<ManifoldID> = []
             explanation.state = missing.isEmpty ? .ready : .waiting
             explanation.reason = "\(ids.count - missing.count) of \(ids.count) workers are ready"
+            let degraded = ids.compactMap { id in
+                self.degradation(of: id).map { "\(self.nodes[id].name): degraded: \($0)" }
+            }
+            if let first = degraded.min() { explanation.reason += "; \(first)" }
             explanation.because = missing.map { self.explain($0, kind: .required, now: now, seen: &seen) }
         }
         return explanation
@@ -251,13 +256,11 @@ extension EngineMachine {
         if seen.insert(id).inserted, !isDone {
             var listed: Set<ManifoldID> = []
             let missing = self.reportedInputs(id).filter { !self.isAvailable($0) }
-            for input in missing.filter({ $0.kind == .required }) + missing.filter({ $0.kind != .required })
+            for input in missing.filter({ $0.kind.isRequiredAtStart }) + missing.filter({ !$0.kind.isRequiredAtStart })
             where listed.insert(input.provider).inserted {
-                // An input declared with `Resource.after` is required only at the start. So show it as optional once
-                // the worker runs.
-                let kind = input.isAfter && self.nodes[id].isRunning ? .optional : input.kind
+                let isAwaited = input.isAwaited || input.kind == .after && !self.nodes[id].isRunning
                 causes.append(
-                    self.explain(input.provider, kind: input.isAwaited ? .required : kind, now: now, seen: &seen)
+                    self.explain(input.provider, kind: isAwaited ? .required : input.kind, now: now, seen: &seen)
                 )
             }
         }

@@ -1,6 +1,8 @@
 /// The progress of a shutdown. In the first phase, all workers are asked to finish their current work. In the second
 /// phase, all workers stop. Each worker stops before the workers whose output it uses.
 struct ShutdownProgress: Sendable {
+    /// Whether the shutdown is in its first phase.
+    var isDraining = false
     /// The manifolds that must end before the other workers are asked to finish their current work; see
     /// `Manifold.stopsFirst`.
     var stoppingFirst: Set<ManifoldID> = []
@@ -29,11 +31,12 @@ extension EngineMachine {
         switch self.state {
         case .stopped: return
         case .idle, .running:
-            self.state = .draining
+            self.state = .stopping
+            self.shutdown.isDraining = true
             self.missingNamesCheckAt = nil
             self.reportEngineState(reason)
             if kind == .graceful { self.beginGracefulShutdown() } else { self.forceShutdown() }
-        case .draining, .stopping:
+        case .stopping:
             guard kind == .cancelled, !self.shutdown.isForced else { return }
             self.interruptShutdown("the shutdown was cancelled")
             self.forceShutdown()
@@ -42,12 +45,8 @@ extension EngineMachine {
 
     /// Whether the first phase of a shutdown has ended. In this phase, workers finish their current work.
     private var hasDrained: Bool {
-        switch self.state {
-        case .idle, .running: false
-        case .draining where !self.shutdown.stoppingFirst.isEmpty: false
-        case .draining: self.shutdown.drainingManifolds.isEmpty || self.shutdown.drainEndsAt == nil
-        case .stopping, .stopped: true
-        }
+        guard self.shutdown.stoppingFirst.isEmpty else { return false }
+        return self.shutdown.drainingManifolds.isEmpty || self.shutdown.drainEndsAt == nil
     }
 
     private mutating func beginGracefulShutdown() {
@@ -71,7 +70,8 @@ extension EngineMachine {
 
     /// Called when the worker of `id` has ended. If the shutdown was waiting for this worker, it can now continue.
     mutating func stopWaitingForEnd(of id: ManifoldID) {
-        if self.state == .draining, self.shutdown.stoppingFirst.remove(id) != nil, self.shutdown.stoppingFirst.isEmpty {
+        if self.shutdown.isDraining, self.shutdown.stoppingFirst.remove(id) != nil, self.shutdown.stoppingFirst.isEmpty
+        {
             self.drainAll()
         }
         self.stopWaitingForDrain(of: id)
@@ -79,8 +79,8 @@ extension EngineMachine {
 
     private mutating func drainAll() {
         var longest = Duration.zero
-        // Ask the workers to drain (to finish their current work) in reverse order of installation. Most manifolds are
-        // installed after their providers, so this order usually reaches a worker before its providers.
+        // Ask the workers to drain in reverse order of installation. Most manifolds are installed after their
+        // providers, so this order usually reaches a worker before its providers.
         for id in self.nodes.indices.reversed() {
             guard case .running(let phase) = self.nodes[id].state else { continue }
             self.actions.append(.drain(id))
@@ -102,10 +102,9 @@ extension EngineMachine {
     }
 
     private mutating func stopAll() {
-        guard self.state == .draining else { return }
-        self.state = .stopping
+        guard self.shutdown.isDraining else { return }
+        self.shutdown.isDraining = false
         self.shutdown.drainEndsAt = nil
-        self.reportEngineState()
         for id in self.nodes.indices where !self.nodes[id].hasInstance { self.endSettling(id) }
         // Order the earlier stops again, so that they belong to the same `StopGroups` group as all others.
         self.newStops += self.nodes.indices.filter { self.nodes[$0].isStopping }
@@ -160,7 +159,9 @@ extension EngineMachine {
     }
 
     mutating func finishIfDone() {
-        guard self.state == .stopping, self.instanceCount == 0, self.loanCount == 0 else { return }
+        guard self.state == .stopping, !self.shutdown.isDraining, self.instanceCount == 0, self.loanCount == 0 else {
+            return
+        }
         for node in self.nodes where node.abandonedCount > 0 {
             self.failedStops[node.name] = "it was abandoned and may still run"
         }

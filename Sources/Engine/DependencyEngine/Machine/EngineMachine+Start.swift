@@ -3,8 +3,8 @@ import HoldfastUtilities
 extension EngineMachine {
     /// Starts the manifold if its required inputs are ready and nothing else keeps it down. Does nothing otherwise.
     ///
-    /// If an optional input is likely to be ready soon, the start is delayed by a short time (the settle window). If
-    /// members of a needed group are restarting, the start can be delayed by up to `longestWaitForMembers` more.
+    /// If an optional input is likely to be ready soon, the start is delayed by the settle window. If members of a
+    /// needed group are restarting, the start can be delayed by up to `longestWaitForMembers` more.
     ///
     /// - Parameter hasSettled: Whether the manifold has already waited for the settle window.
     mutating func startIfPossible(_ id: ManifoldID, hasSettled: Bool = false) {
@@ -37,7 +37,7 @@ extension EngineMachine {
     }
 
     private func isMissing(_ input: MachineNode.Input) -> Bool {
-        input.kind == .required && !self.nodes[input.provider].isReady
+        input.kind.isRequiredAtStart && !self.nodes[input.provider].isReady
     }
 
     /// Whether `input` is an optional input that is likely to be ready soon. If so, the manifold `id` should delay its
@@ -47,9 +47,8 @@ extension EngineMachine {
         return input.kind == .optional && !input.isMissed && self.nodes[input.provider].isExpected
     }
 
-    /// Whether the manifold must wait for the whole settle window (a short delay that collects changes of inputs)
-    /// before it restarts. This is the case after a member of a group that it needs has stopped, because more members
-    /// may stop soon.
+    /// Whether the manifold must wait for the whole settle window before it restarts. This is the case after a member
+    /// of a group that it needs has stopped, because more members may stop soon.
     private func mustFinishSettleWindow(_ id: ManifoldID) -> Bool {
         self.nodes[id].hasLostMember && !self.nodes[id].waitsForMembers
     }
@@ -62,6 +61,7 @@ extension EngineMachine {
         self.nodes[id].generation += 1
         self.nodes[id].changeBegan = self.now
         self.nodes[id].extendedUntil = .zero
+        self.nodes[id].degradation = nil
         self.setState(id, .running(.starting))
         for index in self.nodes[id].inputs.indices where !self.nodes[id].inputs[index].isHandle {
             let provider = self.nodes[id].inputs[index].provider
@@ -155,6 +155,7 @@ extension EngineMachine {
         self.forgetAwaitedInputs(of: id)
         self.actions.append(.publish(id))
         self.report(.ready, id)
+        self.reportDegradation(of: id)
         for dependent in self.nodes[id].dependents { self.nodes[dependent.manifold].hasNewInput = true }
         for dependent in self.nodes[id].deferredDependents { self.nodes[dependent.manifold].hasNewInput = true }
         for dependent in self.nodes[id].dependents { self.inputBecameReady(dependent) }
@@ -227,9 +228,8 @@ extension EngineMachine {
         return self.futureManifold(id, without: []) != nil && self.hasRequiredInputs(id)
     }
 
-    /// Begins the settle window: a short time in which the engine collects changes of optional inputs. At its end, the
-    /// manifold reacts to all these changes at once. The settle window has a fixed length, so further changes do not
-    /// extend it.
+    /// Begins the settle window. At its end, the manifold reacts to all changes of optional inputs at once. The settle
+    /// window has a fixed length, so further changes do not extend it.
     mutating func beginSettling(_ id: ManifoldID) {
         guard self.nodes[id].settleTimer == nil else { return }
         let timer = self.timers.insert(id, at: self.now + self.configuration.settleWindow)

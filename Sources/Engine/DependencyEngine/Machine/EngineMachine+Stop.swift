@@ -52,15 +52,15 @@ extension EngineMachine {
     /// Returns the manifolds and gates that come directly before a manifold or a gate in the `StopOrder`.
     private func earlierStops(than node: Int) -> [Int] {
         guard node >= 0 else { return self.stopGroups.users(of: node) }
-        if self.nodes[node].endsWithLease {
-            // The group of a shutdown contains all workers, including those that the lease does not cover.
+        if self.nodes[node].endsWithPermit {
+            // The group of a shutdown contains all workers, including those that the permit does not cover.
             let gates = self.state == .running ? self.stopGroups.users(of: node) : []
             return self.delayingUsers(of: node, includingHandles: false) + gates
         }
         let users = self.delayingUsers(of: node, includingHandles: true)
-        // This manifold has time to wait for the workers that its users skip because of their lease.
-        let skipped = Self.edges(from: users.filter { self.nodes[$0].endsWithLease }) {
-            self.nodes[$0].endsWithLease ? self.delayingUsers(of: $0, includingHandles: true) : []
+        // This manifold has time to wait for the workers that its users skip because of their permit.
+        let skipped = Self.edges(from: users.filter { self.nodes[$0].endsWithPermit }) {
+            self.nodes[$0].endsWithPermit ? self.delayingUsers(of: $0, includingHandles: true) : []
         }
         return users + skipped.keys + self.stopGroups.users(of: node)
     }
@@ -117,7 +117,7 @@ extension EngineMachine {
         else { return }
         if !stop.isUrgent, !self.newStops.isEmpty { return self.undecidedStops.append(id) }
         guard stop.isUrgent || self.stopOrders.isTurn(of: id) else { return }
-        let skipsGroup = stop.isUrgent || stop.endsWithLease && self.state != .running
+        let skipsGroup = stop.isUrgent || stop.endsWithPermit && self.state != .running
         if !self.waitForLoans(id, includingGroup: !skipsGroup) { self.askToStop(id) }
     }
 
@@ -223,20 +223,20 @@ extension EngineMachine {
         self.setStateTimer(id, after: self.nodes[id].stopDeadlines.cancelled)
     }
 
-    /// Whether a worker must not be abandoned, because a program under a lease has not ended yet. If the engine ended,
-    /// the lease would expire while the program still runs.
-    func waitsForPrograms(_ id: ManifoldID) -> Bool {
-        guard self.endingPrograms[id] != nil else { return false }
+    /// Whether a worker must not be abandoned, because external work under a permit has not ended yet. If the engine
+    /// ended, the permit would expire while that work still runs.
+    func waitsForExternalWork(_ id: ManifoldID) -> Bool {
+        guard self.endingWork[id] != nil else { return false }
         return self.state == .running || self.fatalErrors.isEmpty && !self.configuration.endsContainer
     }
 
     /// Describes a process that has survived SIGKILL, and for which this worker waits.
-    func survivor(of id: ManifoldID) -> String? { self.endingPrograms[id]?.values.compactMap(\.self).min() }
+    func survivor(of id: ManifoldID) -> String? { self.endingWork[id]?.values.compactMap(\.self).min() }
 
-    mutating func programEnded(_ program: ObjectIdentifier, of id: ManifoldID) {
-        guard self.endingPrograms[id]?.removeValue(forKey: program) != nil, self.endingPrograms[id]?.isEmpty == true
+    mutating func externalWorkEnded(_ work: ObjectIdentifier, of id: ManifoldID) {
+        guard self.endingWork[id]?.removeValue(forKey: work) != nil, self.endingWork[id]?.isEmpty == true
         else { return }
-        self.endingPrograms[id] = nil
+        self.endingWork[id] = nil
         // The worker needs time to release its lease.
         guard case .stopping(_, let stop) = self.nodes[id].state, stop.progress == .cancelled else { return }
         self.setStateTimer(id, after: max(self.nodes[id].stopDeadlines.cancelled, Permits.longestEnd))
@@ -323,7 +323,7 @@ extension EngineMachine {
         let wasReady = self.nodes[id].isReady
         if self.nodes[id].isPublished { self.actions.append(.retract(id)) }
         self.endSettling(id)
-        self.endingPrograms[id] = nil
+        self.endingWork[id] = nil
         // The value is gone, so its loans get no time to finish.
         self.cancelLoans(of: id)
         self.setDown(id, self.nodes[id].hold)
@@ -401,8 +401,8 @@ extension EngineMachine {
             self.requestStop(id, .shutdown)
         }
         for user in self.withReceivers(id) {
-            guard case .stopping(let phase, var stop) = self.nodes[user].state, !stop.endsWithLease else { continue }
-            stop.endsWithLease = true
+            guard case .stopping(let phase, var stop) = self.nodes[user].state, !stop.endsWithPermit else { continue }
+            stop.endsWithPermit = true
             self.nodes[user].state = .stopping(phase, stop)
             self.changedStops.append(user)
         }

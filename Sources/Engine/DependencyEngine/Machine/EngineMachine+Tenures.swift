@@ -64,7 +64,7 @@ extension EngineMachine {
         manifold.tenures = tenures
         for holder in tenures.compactMap({ self.tenures[$0]?.holder }) {
             let name = self.nodes[holder].name
-            let isNeeded = manifold.edges.contains { $0.name == name && $0.kind == .required && !$0.isAfter }
+            let isNeeded = manifold.edges.contains { $0.name == name && $0.kind == .required }
             if !isNeeded { manifold.edges.append(.cover(by: name)) }
         }
     }

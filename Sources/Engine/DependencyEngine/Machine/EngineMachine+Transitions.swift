@@ -1,7 +1,7 @@
 // The transitions of the engine and of its manifolds. The other files of `EngineMachine` contain the steps that they
 // call.
 //
-//     the engine:    idle ──> running ──> draining ──> stopping ──> stopped
+//     the engine:    idle ──> running ──> stopping ──> stopped
 //
 //     a manifold:    down ──> running (starting ──> started ──> ready) ──> stopping ──> down
 //                                └────────────────── fails by itself ─────────────────────^
@@ -95,7 +95,7 @@ extension EngineMachine {
         case (.running, .worker(.failed(let failure))): self.endedByItself(id, failure)
         case (.stopping(_, let stop), .worker(.ended)): self.endedAfterStop(id, stop, nil)
         case (.stopping(_, let stop), .worker(.failed(let failure))): self.endedAfterStop(id, stop, failure)
-        case (.stopping, .timeout) where self.waitsForPrograms(id): self.setStateTimer(id, after: .seconds(1))
+        case (.stopping, .timeout) where self.waitsForExternalWork(id): self.setStateTimer(id, after: .seconds(1))
         case (.stopping, .timeout): self.abandon(id)
 
         // An operator's request changes whether the manifold may start. `bounce` and `park` also move a running
@@ -112,11 +112,12 @@ extension EngineMachine {
             self.awaitInput(name, of: id)
         case (.stopping, .worker(.lostPermitOfLoans)): self.cancelLoans(of: id)
         case (.running, .worker(.holdsPermit)): self.beginTenure(of: id)
-        case (_, .worker(.programIsEnding(let program, let survivor))):
-            self.endingPrograms[id, default: [:]].updateValue(survivor, forKey: program)
-        case (_, .worker(.programEnded(let program))): self.programEnded(program, of: id)
+        case (_, .worker(.externalWorkIsEnding(let work, let survivor))):
+            self.endingWork[id, default: [:]].updateValue(survivor, forKey: work)
+        case (_, .worker(.externalWorkEnded(let work))): self.externalWorkEnded(work, of: id)
         case (_, .worker(.finishedDraining)): self.stopWaitingForDrain(of: id)
         case (_, .worker(.needsTime(let time))): self.nodes[id].extendedUntil = self.now + time
+        case (.running, .worker(.degraded(let reason))): self.setDegradation(of: id, to: reason)
         case (_, .worker(.warns(let problem))): self.report(.warning, id, reason: problem)
         case (_, .worker), (_, .fail), (.running(.ready), .timeout): break
         }

@@ -46,9 +46,9 @@ package struct EngineMachine: Sendable {
     var undecidedStops: [ManifoldID] = []
     var stopOrders = StopOrders()
     var stopGroups = StopGroups()
-    /// The programs under leases whose end each worker must await, each with the description of a process that has
-    /// survived SIGKILL, if there is one.
-    var endingPrograms: [ManifoldID: [ObjectIdentifier: String?]] = [:]
+    /// The `ExternalWork` whose end each worker must await, each with the description of a part that cannot be ended,
+    /// if there is one.
+    var endingWork: [ManifoldID: [ObjectIdentifier: String?]] = [:]
     /// The sum of `MachineNode.loanCount` over all nodes.
     var loanCount = 0
     var repeatedJobs = RepeatedJobs()
@@ -80,8 +80,13 @@ package struct EngineMachine: Sendable {
     /// `MachineNode.isMoving`.
     package private(set) var movingCount = 0
 
-    package init(configuration: EngineConfiguration) {
+    let wording: any EngineWording
+    /// Why workers that the latest change of the graph has removed did not stop cleanly, by their names.
+    var failedRemovals: [String: String] = [:]
+
+    package init(configuration: EngineConfiguration, wording: any EngineWording = StandardWording()) {
         self.configuration = configuration
+        self.wording = wording
         self.random = SeededGenerator(seed: configuration.seed)
     }
 

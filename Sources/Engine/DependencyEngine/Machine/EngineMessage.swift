@@ -51,9 +51,11 @@ package enum WorkerMessage: Sendable {
     /// Something is wrong with the worker, but it continues to run. The text continues a sentence that begins with the
     /// name of the manifold.
     indirect case warns(String)
-    /// A program under a permit is being stopped, and the worker runs it or holds that permit; see `CoveredProgram`.
-    indirect case programIsEnding(ObjectIdentifier, survivor: String?)
-    indirect case programEnded(ObjectIdentifier)
+    /// The worker is degraded for this reason, or has recovered if the reason is nil.
+    indirect case degraded(String?)
+    /// `ExternalWork` under a permit is being stopped, and the worker runs it or holds that permit.
+    indirect case externalWorkIsEnding(ObjectIdentifier, survivor: String?)
+    indirect case externalWorkEnded(ObjectIdentifier)
     /// The worker asks for this much time from now to become ready or to stop; see
     /// `WorkerContext.extendTimeLimit(by:)`.
     indirect case needsTime(Duration)
@@ -89,7 +91,7 @@ package struct MachineFailure: Sendable {
     /// If a liveness check has failed, how long the worker was stuck before that. This time does not count as healthy
     /// for `RestartPolicy.healthyAfter`.
     package var stuckFor: Duration?
-    /// The original error. If it is fatal for the engine, `EngineError.fatal` contains it.
+    /// The original error. If it is fatal for the engine, `EngineError.Code.fatal` contains it.
     var cause: (any Error)?
 
     /// Whether this failure counts as a clean stop if the engine is shutting down; see `ExitError`.
@@ -124,14 +126,15 @@ extension MachineFailure {
     init(_ error: any Error, classify: (@Sendable (any Error) -> Verdict?)? = nil) {
         var cause: (any Error)? = error is Verdict ? nil : error
         switch error as? Verdict ?? classify?(error) {
-        case nil: self.init(kind: error as? InstallError == .tenureEnded ? .bounce : .failed, message: "\(error)")
+        case nil:
+            self.init(kind: EngineError.Code.tenureEnded ~= error ? .bounce : .failed, message: error.readableText)
         case .park(let reason): self.init(kind: .parked, message: reason)
         case .bounce(let reason): self.init(kind: .bounce, message: reason)
         case .retry(let delay, let error):
-            self.init(kind: .failed, message: "\(error)", retryAfter: delay)
+            self.init(kind: .failed, message: error.readableText, retryAfter: delay)
             cause = error
         case .fatal(let error):
-            self.init(kind: .fatal, message: "\(error)")
+            self.init(kind: .fatal, message: error.readableText)
             cause = error
         }
         self.cause = cause
@@ -143,10 +146,7 @@ extension MachineFailure {
 
     /// Whether the error means that an engine has rejected a call because of its shutdown. A worker can make such a
     /// call just before it is asked to stop.
-    static func isRefusalOfShutdown(_ error: any Error) -> Bool {
-        if case EngineError.ended = error { return true }
-        return error as? InstallError == .ended
-    }
+    static func isRefusalOfShutdown(_ error: any Error) -> Bool { EngineError.Code.ended ~= error }
 }
 
 /// An action that `EngineMachine` has decided on, and that the engine must carry out.

@@ -9,10 +9,8 @@ package struct MachineNode: Sendable {
     package struct Input: Sendable {
         @Counted package var provider: ManifoldID
         package var kind: InputKind
-        /// Whether the input is required only at the start; see `Resource.after`.
-        package var isAfter = false
         /// Whether the worker has waited for this deferred input during its latest start, in
-        /// `Deferred.value(timeout:)`. Becomes false when the provider is ready.
+        /// `Deferred.value(within:)`. Becomes false when the provider is ready.
         var isAwaited = false
         /// The resource group that this input comes from, as an index in `EngineMachine.groups`. Nil if the manifold
         /// needs `provider` by its name.
@@ -25,7 +23,7 @@ package struct MachineNode: Sendable {
         var generation = 0
 
         /// Whether the worker receives a `Deferred`, and so continues to run without the provider.
-        package var isHandle: Bool { self.kind == .deferred || self.isAfter }
+        package var isHandle: Bool { self.kind == .deferred || self.kind == .after }
 
         /// Whether the running worker uses the provider's output, and must therefore end before the provider stops.
         /// Always false for a handle, because the worker can continue without its value.
@@ -36,8 +34,8 @@ package struct MachineNode: Sendable {
     package struct Dependent: Sendable {
         @Counted package var manifold: ManifoldID
         package var input: Int
-        /// The same value as `Input.isAfter`. It is also stored here, so that the engine can find the dependents with
-        /// such inputs quickly.
+        /// Whether the kind of the input is `after`. It is also stored here, so that the engine can find such
+        /// dependents quickly.
         var isAfter = false
     }
 
@@ -75,9 +73,9 @@ package struct MachineNode: Sendable {
         /// Whether the stop skips the usual `StopOrder`. An urgent stop does not wait for workers that only have a
         /// `Deferred` handle to this manifold. It still waits for the workers that have received the output directly.
         var isUrgent: Bool
-        /// Whether a lease is running out. The `StopOrder` then leaves out the workers that only have a `Deferred`
-        /// handle to this manifold, because the lease need not cover them.
-        var endsWithLease = false
+        /// Whether a permit is running out. The `StopOrder` then leaves out the workers that only have a `Deferred`
+        /// handle to this manifold, because the permit need not cover them.
+        var endsWithPermit = false
         var progress = Progress.waitingForDependents
         /// Why the manifold must not restart after its worker has ended. Nil if it may restart.
         var hold: Hold?
@@ -102,7 +100,7 @@ package struct MachineNode: Sendable {
     /// The timer that limits the current state. It fires when a start or a stop takes too long, or when the delay after
     /// a failure is over.
     var stateTimer: TimerID?
-    /// The timer for the end of the settle window, a short time in which changes of optional inputs are collected.
+    /// The timer for the end of the settle window.
     var settleTimer: TimerID?
     /// How many inputs of running workers use the output of this manifold. The count can be above 0 while the manifold
     /// is down, because its dependents may still be running after it has failed.
@@ -140,6 +138,8 @@ package struct MachineNode: Sendable {
     /// What the worker waits for, if it has reported that it waits on purpose as a standby. Nil otherwise. See
     /// `WorkerContext.waits(for:onPurpose:)`.
     var offReason: String?
+    /// Why the latest worker is degraded; see `WorkerContext.degraded(_:)`. It counts only while the worker runs.
+    var degradation: String?
     /// The later deadline that the worker has requested for becoming ready or for stopping; see
     /// `WorkerContext.extendTimeLimit(by:)`.
     var extendedUntil = Duration.zero
@@ -189,7 +189,7 @@ struct FailureCounts: Sendable {
     }
 }
 
-enum StopReason: Sendable, Hashable {
+package enum StopReason: Sendable, Hashable {
     case bounceRequested
     case bounceRequestedByWorker
     case settingsChanged
@@ -245,7 +245,7 @@ extension MachineNode {
     var isManualJob: Bool { self.manifold?.isManualJob == true }
     var isJob: Bool { self.manifold?.isJob == true }
 
-    var endsWithLease: Bool { if case .stopping(_, let stop) = self.state { stop.endsWithLease } else { false } }
+    var endsWithPermit: Bool { if case .stopping(_, let stop) = self.state { stop.endsWithPermit } else { false } }
 
     /// Whether the worker was asked to end, or the start function was cancelled.
     package var isStopRequested: Bool {

@@ -52,7 +52,7 @@ struct ScopeDeclaration: Sendable {
     }
 
     /// The error for another declaration that wants to use this prefix.
-    var conflict: InstallError {
+    var conflict: EngineError {
         let owner =
             self.block.origin.map { "by the plugin \($0)" }
             ?? (self.owner == .runTime ? "at run time" : "by the main graph")

@@ -77,7 +77,8 @@ package struct TransitionHistory: Sendable {
             // `lastChangeBegan` is nil if the worker has ended by itself before the engine asked it to stop. Then there
             // is no stop to measure.
             if let began = self.times[id].lastChangeBegan { self.times[id].stopDuration = at - began }
-        case .started, .failed, .bounced, .parked, .resumed, .abandoned, .uninstalled, .warning, .engine:
+        case .started, .failed, .bounced, .parked, .resumed, .abandoned, .uninstalled, .degraded, .recovered, .warning,
+            .engine:
             break
         }
         self.times[id].lastTransition = at

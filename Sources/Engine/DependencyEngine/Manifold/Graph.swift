@@ -1,4 +1,4 @@
-/// A list of manifolds (declarations of workers) that an engine can install. A test can replace some of them.
+/// A list of manifolds that an engine can install. A test can replace some of them.
 ///
 /// ```swift
 /// let application = Graph {
@@ -79,7 +79,9 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
         let installed = Set(self.names)
         let scopes = ScopeDeclaration.all(in: self, owner: .runTime)
         let resolver = NameResolver(declaration: { scopes[$0] })
-        let required = self.manifolds.map(resolver.resolve).flatMap(\.edges).filter { $0.kind == .required }.map(\.name)
+        let required = self.manifolds.map(resolver.resolve).flatMap(\.edges).filter { $0.kind.isRequiredAtStart }.map(
+            \.name
+        )
         return Set(required).subtracting(installed).sorted()
     }
 
@@ -96,6 +98,9 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
         return graph
     }
 
+    /// Whether a manifold of this graph has the input `name`.
+    package func needs(_ name: String) -> Bool { self.manifolds.contains { $0.edges.contains { $0.name == name } } }
+
     package func filter(_ isIncluded: (Manifold) -> Bool) -> Graph {
         var graph = self
         graph.manifolds = self.manifolds.filter(isIncluded)
@@ -105,9 +110,9 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
     /// Returns a copy in which `manifold` replaces the manifold of the same name. The new manifold also joins the
     /// groups of the old one.
     ///
-    /// - Throws: `GraphError.notInGraph` if the graph has no manifold of this name. So a test that misspells the name
-    ///   fails, instead of running the real worker.
-    public func replacing(_ manifold: Manifold) throws(GraphError) -> Graph {
+    /// - Throws: `EngineError.Code.unknownManifold` if the graph has no manifold of this name. So a test that misspells
+    ///   the name fails, instead of running the real worker.
+    public func replacing(_ manifold: Manifold) throws -> Graph {
         var graph = self
         let index = try self.index(of: manifold.name)
         let old = exchange(&graph.manifolds[index], with: manifold)
@@ -120,36 +125,21 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
 
     /// Returns a copy in which a constant value replaces the manifold that provides `resource`.
     ///
-    /// - Throws: `GraphError.notInGraph` if the graph has no such manifold.
+    /// - Throws: `EngineError.Code.unknownManifold` if the graph has no such manifold.
     public func replacing<Value: Sendable>(
         _ resource: Resource<Value>,
         with value: Value,
         fileID: StaticString = #fileID,
         line: UInt = #line
-    ) throws(GraphError) -> Graph {
+    ) throws -> Graph {
         try self.replacing(.constant(resource, value, fileID: fileID, line: line))
     }
 
-    private func index(of name: String) throws(GraphError) -> Int {
+    private func index(of name: String) throws -> Int {
         guard let index = self.manifolds.firstIndex(where: { $0.name == name }) else {
-            throw .notInGraph(name, among: self.names.sorted())
+            throw EngineError.unknownManifold(name, among: self.names.sorted())
         }
         return index
-    }
-}
-
-/// Why a graph could not be changed.
-public enum GraphError: Error, Sendable, Hashable, CustomStringConvertible {
-    /// No manifold of the graph has this name. `among` lists the names of the graph's manifolds.
-    case notInGraph(String, among: [String])
-
-    /// One sentence with the missing name and the existing ones.
-    public var description: String {
-        switch self {
-        case .notInGraph(let name, let names):
-            "no manifold of this graph is called \(name); it has "
-                + (names.isEmpty ? "none" : names.joined(separator: ", "))
-        }
     }
 }
 

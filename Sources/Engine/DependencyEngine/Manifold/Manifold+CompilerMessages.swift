@@ -181,3 +181,38 @@ extension GroupInput {
     /// Gives a clear compiler error for `.optional` on a group, which does not support it.
     public var optional: OptionalInput<[Value]> { fatalError() }
 }
+
+// MARK: Settings and plain values
+
+@available(*, unavailable, message: "read the value of the setting with `current`, as in `settings.current.tenants`")
+extension Setting: Sequence where Value: Sequence {
+    /// Gives a clear compiler error for a loop over a setting.
+    public func makeIterator() -> Value.Iterator { fatalError() }
+}
+
+// `String` has no such conformance, because it would make the message worse if the string is meant as a resource's
+// name.
+
+@available(*, unavailable, message: "pass a plain value as Setting(value)")
+extension Int: Input {
+    /// Gives a clear compiler error for a plain value in `needs:`.
+    public var _definition: _InputDefinition<Self> { fatalError() }
+}
+
+@available(*, unavailable, message: "pass a plain value as Setting(value)")
+extension Double: Input {
+    /// Gives a clear compiler error for a plain value in `needs:`.
+    public var _definition: _InputDefinition<Self> { fatalError() }
+}
+
+@available(*, unavailable, message: "pass a plain value as Setting(value)")
+extension Bool: Input {
+    /// Gives a clear compiler error for a plain value in `needs:`.
+    public var _definition: _InputDefinition<Self> { fatalError() }
+}
+
+@available(*, unavailable, message: "pass a plain value as Setting(value)")
+extension Duration: Input {
+    /// Gives a clear compiler error for a plain value in `needs:`.
+    public var _definition: _InputDefinition<Self> { fatalError() }
+}

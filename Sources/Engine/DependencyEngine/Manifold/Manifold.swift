@@ -43,8 +43,8 @@ public struct Manifold: Sendable {
         /// The manifold is ready when its work is done. It then no longer uses its inputs, and stays ready if they
         /// restart, but not beyond the end of a `Tenure` that covers it.
         case job
-        /// The manifold is ready while it holds a lease.
-        case lease
+        /// The manifold is ready while it holds a permit.
+        case permit
     }
 
     /// The manifold's name, which is also the name of the resource that it provides.
@@ -238,8 +238,8 @@ extension Manifold {
         case (.job, .started, _), (.job, .probed, _):
             "a job is ready when its work is done; to limit that time, use .readiness(.signalled(within:))"
         case (.job, _, .probed): "a job has no probe; use .liveness(.heartbeat(within:))"
-        case (.lease, .started, _), (.lease, .probed, _), (.lease, _, .some):
-            "it is ready while it holds its lease; set the readiness and liveness of the workers that need it"
+        case (.permit, .started, _), (.permit, .probed, _), (.permit, _, .some):
+            "it is ready as long as it is the holder; set the readiness and liveness of the workers that need it"
         case (.value, .signalled(within: _), _), (.value, _, .heartbeat):
             "a value cannot call ready() or heartbeat(); use a ready: closure, or Manifold.scoped"
         case (_, .probed, _), (_, _, .probed):

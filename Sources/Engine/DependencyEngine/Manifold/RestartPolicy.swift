@@ -9,11 +9,11 @@
 /// failures, set `budget`. `Engine.install` throws an error if a value of the policy is not valid.
 public struct RestartPolicy: Sendable, Hashable {
     /// What happens after `budget` failures in a row.
-    public enum Exhausted: Sendable, Hashable {
+    @nonexhaustive public enum Exhausted: Sendable, Hashable {
         /// The manifold stays down until you call `Engine.resume(_:)`, or one of its required or optional inputs
         /// becomes ready again.
         case park
-        /// The engine shuts down, and `Engine.run` throws `EngineError.budgetSpent` with this exit code.
+        /// The engine shuts down, and `Engine.run` throws `EngineError.Code.budgetSpent` with this exit code.
         /// `Engine.runAndExit` ends the process with it.
         case endEngine(code: Int32)
     }
@@ -86,7 +86,7 @@ public struct RestartPolicy: Sendable, Hashable {
 }
 
 /// Determines when a manifold is ready. From then on, other manifolds can use its output.
-public enum Readiness: Sendable, Hashable {
+@nonexhaustive public enum Readiness: Sendable, Hashable {
     /// The manifold is ready as soon as its start function has returned.
     case started
     /// The manifold is ready when its worker calls `WorkerContext.ready()`. If the worker does not do that within this

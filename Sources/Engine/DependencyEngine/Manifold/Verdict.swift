@@ -1,10 +1,11 @@
+import HoldfastUtilities
 import Logging
 
 /// Tells the engine how to react to a problem. Start functions and workers throw it, and `Manifold.classifying(_:)`
 /// returns it for other errors.
 ///
 /// The closure of `Manifold.computed` counts as a start function, and that of `Manifold.job` as a worker.
-public enum Verdict: Error, Sendable, CustomStringConvertible {
+@nonexhaustive public enum Verdict: Error, Sendable, CustomStringConvertible {
     /// Stops the manifold without a restart, because trying again would not help. The text is the reason. The manifold
     /// stays down until you call `Engine.resume(_:)` or one of its inputs, even a deferred one, becomes ready again.
     /// This is not counted as a failure. If `Manifold.classifying(_:)` returns this verdict for an error, the engine
@@ -26,8 +27,8 @@ public enum Verdict: Error, Sendable, CustomStringConvertible {
     /// at least `RestartPolicy.firstDelay`. By default, it can be up to 20 % longer (see `RestartPolicy.jitter`). Times
     /// above 100 years are shortened to 100 years.
     case retry(after: Duration, because: any Error)
-    /// The whole engine shuts down. `Engine.run` throws an `EngineError.fatal` that contains this error, unless another
-    /// error came first. An `ExitStatusError` determines the exit status of the process.
+    /// The whole engine shuts down. `Engine.run` throws an `EngineError.Code.fatal` that contains this error, unless
+    /// another error came first. An `ExitStatusError` determines the exit status of the process.
     case fatal(any Error)
 
     /// One sentence for the log.
@@ -35,8 +36,8 @@ public enum Verdict: Error, Sendable, CustomStringConvertible {
         switch self {
         case .park(let reason): "park: \(reason)"
         case .bounce(let reason): "bounce: \(reason)"
-        case .retry(let delay, let error): "retry after \(delay): \(error)"
-        case .fatal(let error): "fatal: \(error)"
+        case .retry(let delay, let error): "retry after \(delay): \(error.readableText)"
+        case .fatal(let error): "fatal: \(error.readableText)"
         }
     }
 }
@@ -50,5 +51,5 @@ func ignoreAfterCancellation(_ error: any Error, classify: (@Sendable (any Error
     if error is CancellationError { return }
     if error is Verdict { throw error }
     if case .fatal(let cause)? = classify?(error) { throw Verdict.fatal(cause) }
-    logger.info("the cancelled work has ended with: \(error)")
+    logger.info("the cancelled work has ended with: \(error.readableText)")
 }

@@ -13,8 +13,8 @@ extension Engine {
     ///
     /// `name` can also be a prefix, or a manifold that is not installed, for example one that another manifold needs.
     ///
-    /// - Throws: `EngineError.unknownManifold` if the name is neither installed nor needed.
-    public func why(_ name: String) async throws(EngineError) -> Explanation {
+    /// - Throws: `EngineError.Code.unknownManifold` if the name is neither installed nor needed.
+    public func why(_ name: String) async throws -> Explanation {
         try await self.runner.why(name, for: self.caller)
     }
 
@@ -58,7 +58,7 @@ extension EngineRunner {
 
     /// The workers that keep a lease because a process cannot be killed, each with a description of that process.
     package var survivors: [(worker: String, problem: String)] {
-        self.machine.endingPrograms.keys.compactMap { id in
+        self.machine.endingWork.keys.compactMap { id in
             self.machine.survivor(of: id).map { (self.machine.nodes[id].name, $0) }
         }
         .sorted { $0 < $1 }
@@ -69,15 +69,17 @@ extension EngineRunner {
         self.machine.nodes.lazy.filter { $0.isStandby && !$0.isOff && $0.isRunning }.map(\.name).min()
     }
 
-    /// The programs that a forced shutdown would kill.
-    package var runningPrograms: [String] {
-        self.machine.nodes.filter {
-            $0.hasInstance && $0.manifold?.isFromFile == true && !($0.isJob && $0.readySince != nil)
-        }
-        .map(\.name).sorted()
+    /// Returns nil if no manifold of this name is installed.
+    package func summary(of name: String) -> WorkerSummary? {
+        self.machine.ids[name].flatMap { self.machine.nodes[$0].manifold == nil ? nil : self.machine.summary($0) }
     }
 
-    package func why(_ name: String) throws(EngineError) -> Explanation { try self.why(name, for: .program) }
+    /// The workers that are starting, running or stopping, ordered by name.
+    package var runningWorkers: [WorkerSummary] {
+        self.machine.ids.values.map(self.machine.summary).filter(\.hasInstance).sorted { $0.name < $1.name }
+    }
+
+    package func why(_ name: String) throws(EngineError) -> Explanation { try self.why(name, for: .creator) }
 
     fileprivate func why(_ given: String, for caller: Caller) throws(EngineError) -> Explanation {
         let name = self.machine.fullName(of: given, for: caller)
@@ -88,11 +90,26 @@ extension EngineRunner {
 
     /// Returns the text of an explanation for operators.
     package func text(of explanation: Explanation) -> String {
-        guard self.machine.speaksOfPrograms else { return explanation.text }
-        return explanation.text { cause in
-            let label = self.machine.ids[cause.name].map(self.machine.label) ?? cause.state.rawValue
-            return "\(cause.name): \(cause.reason.hasPrefix(label) ? "" : "\(label): ")\(cause.reason)"
+        explanation.text { self.wording.line(for: $0, label: self.label(of: $0.name) ?? $0.state.rawValue) }
+    }
+
+    private func label(of name: String) -> String? { self.machine.ids[name].map(self.machine.label) }
+
+    /// Adds the state that the command `status` shows to each cause.
+    package func labelled(_ explanation: Explanation) -> Explanation {
+        var labelled = explanation
+        labelled.label = self.label(of: explanation.name)
+        labelled.because = explanation.because.map(self.labelled)
+        return labelled
+    }
+
+    /// Returns a report with the state that the command `status` shows for each worker.
+    package func labelledReport() -> EngineReport {
+        var report = self.report()
+        for index in report.manifolds.indices {
+            report.manifolds[index].label = self.label(of: report.manifolds[index].name)
         }
+        return report
     }
 
     /// Describes the manifold that keeps `name` from being ready: the last one in the chain of required inputs that are
@@ -106,7 +123,7 @@ extension EngineRunner {
             self.machine.manifoldState(id) != .parked
         {
             let missing = self.machine.nodes[id].inputs.first {
-                ($0.kind == .required || $0.isAwaited) && !self.machine.nodes[$0.provider].isReady
+                ($0.kind.isRequiredAtStart || $0.isAwaited) && !self.machine.nodes[$0.provider].isReady
             }
             guard let missing else { break }
             id = missing.provider
@@ -169,11 +186,11 @@ extension EngineRunner {
     }
 
     private func reportAndHandles() -> (EngineReport, [(String, WorkerHandle)]) {
-        var report = self.report()
+        var report = self.labelledReport()
+        if !self.machine.failedRemovals.isEmpty { report.failedRemovals = self.machine.failedRemovals }
         let now = self.clock.elapsed
         for (index, manifold) in report.manifolds.enumerated() {
             guard let id = self.machine.ids[manifold.name] else { continue }
-            report.manifolds[index].label = self.machine.label(id)
             report.manifolds[index].stopError = self.machine.nodes[id].stopError
             report.manifolds[index].unchangedForMilliseconds = self.machine.history[id].lastTransition.map {
                 max(now - $0, .zero).inMilliseconds
@@ -189,10 +206,6 @@ extension EngineRunner {
         }
         return limited
     }
-}
-
-struct TextError: Error, CustomStringConvertible {
-    let description: String
 }
 
 extension WorkerHandle {

@@ -12,6 +12,7 @@ import CoreMetrics
 /// | `engine_bounces` | counter | restarts that were not caused by a failure |
 /// | `engine_abandoned` | counter | workers and start functions that did not end in time |
 /// | `engine_state` | meter | 1 for the current state, 0 for previous ones |
+/// | `engine_degraded` | meter | 1 while the worker is degraded, 0 afterwards |
 /// | `engine_start_seconds` | timer | from the call of the start function until it returned a worker |
 /// | `engine_ready_seconds` | timer | from the call of the start function until the worker was ready |
 /// | `engine_stop_seconds` | timer | from the request to stop until the worker had ended |
@@ -40,6 +41,8 @@ struct EngineMetrics {
         let abandoned: Counter
         let timers: Timers
         var states: [ManifoldState: Meter] = [:]
+        /// Nil until a worker is degraded, because most workers never are.
+        var degraded: Meter?
         var state = StateTracker()
         /// When the current start or stop began.
         var since = Duration.zero
@@ -57,8 +60,7 @@ struct EngineMetrics {
     }
 
     mutating func record(_ event: EngineEvent) {
-        let name = event.manifold
-        guard event.kind != .engine, event.kind != .warning else { return }
+        guard let name = event.manifold, event.kind != .warning else { return }
         // Remove this manifold's `Handles` from the dictionary while they change, and store them again at the end.
         // Otherwise, Swift would copy their dictionary `states`.
         var handles = self.manifolds.removeValue(forKey: name) ?? self.makeHandles(name)
@@ -86,10 +88,22 @@ struct EngineMetrics {
             handles.failures.increment()
             handles.hasFailed = true
         case .abandoned: handles.abandoned.increment()
-        case .installed, .bounced, .parked, .resumed, .uninstalled, .warning, .engine: break
+        case .degraded:
+            if handles.degraded == nil {
+                handles.degraded = Meter(
+                    label: "engine_degraded",
+                    dimensions: [("manifold", name)],
+                    factory: self.factory
+                )
+            }
+            handles.degraded?.set(1)
+        case .installed, .bounced, .parked, .resumed, .uninstalled, .recovered, .warning, .engine: break
         }
         let previous = handles.state.state
         handles.state.apply(event.kind, willRetry: event.retryIn != nil)
+        if event.kind == .recovered || handles.state.state != .ready {
+            handles.degraded?.set(0)
+        }
         if handles.state.state != previous { handles.states[previous]?.set(0) }
         let meter = handles.states[handles.state.state] ?? self.makeMeter(handles.state.state, name)
         meter.set(1)
@@ -125,6 +139,7 @@ struct EngineMetrics {
     private mutating func destroy(_ handles: Handles) {
         for counter in [handles.starts, handles.failures, handles.bounces, handles.abandoned] { counter.destroy() }
         for meter in handles.states.values { meter.destroy() }
+        handles.degraded?.destroy()
         let timers = handles.timers
         self.timers[timers.name]?.userCount -= 1
         guard self.timers[timers.name]?.userCount == 0 else { return }
@@ -163,7 +178,7 @@ package struct StateTracker: Sendable {
         case .resumed, .uninstalled:
             self.next = .waiting
             if !hasInstance { self.state = .waiting }
-        case .installed, .warning, .engine: break
+        case .installed, .degraded, .recovered, .warning, .engine: break
         }
     }
 }

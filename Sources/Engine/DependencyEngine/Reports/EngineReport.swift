@@ -6,6 +6,13 @@ public struct EngineReport: Sendable, Hashable, Codable {
     /// The states of all installed manifolds, ordered by name. Manifolds that are not installed are included if others
     /// need them.
     public var manifolds: [ManifoldReport]
+    /// See `EngineMachine.failedRemovals`. Only a detailed report has this value.
+    package var failedRemovals: [String: String]?
+
+    private enum CodingKeys: String, CodingKey {
+        case state, manifolds
+        case failedRemovals = "failed-removals"
+    }
 
     /// The report of the manifold called `name`. Nil if no manifold has this name.
     public subscript(name: String) -> ManifoldReport? {
@@ -25,23 +32,17 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
         public var available: Bool
         /// The state of the provider.
         public var state: ManifoldState
-        /// True for an input of the kind `after`, which is required only at the start. Nil otherwise.
-        public var isAfter: Bool?
         /// The name of the `ResourceGroup` through which the manifold needs the provider. Nil if it needs the provider
         /// directly.
         public var group: String?
-
-        enum CodingKeys: String, CodingKey {
-            case name, kind, available, state, group
-            case isAfter = "live"
-        }
     }
 
     /// The name of the manifold.
     public var name: String
     /// The state of the manifold.
     public var state: ManifoldState
-    /// Why the manifold is in this state, as text. Nil if it is ready, unless it has abandoned workers.
+    /// Why the manifold is in this state, as text. Nil if it is ready, unless it is degraded or has
+    /// abandoned workers.
     public var reason: String?
     /// The inputs in the order of the declaration. After them follow the members of all groups that the manifold needs.
     public var inputs: [InputReport]
@@ -73,15 +74,19 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
     /// The file name of the plugin that declares the manifold, or `built in` if the manifold was compiled into the
     /// program. Nil if no manifold of this name is installed.
     public var origin: String?
-    /// True while the worker waits on purpose, for example for a lease that another program holds. The worker is then
-    /// healthy, but not ready. Otherwise nil.
-    public var standby: Bool?
+    /// Whether the worker waits on purpose, for example for a lease that another program holds. The worker is then
+    /// healthy, but not ready.
+    public var standby: Bool { self.isStandby == true }
+    /// Nil instead of false, so that the JSON of most manifolds omits the key.
+    var isStandby: Bool?
     /// What a `ReportingWorker` reports about itself. Only `Engine.detailedReport(within:)` asks for these details.
     public var details: [String: String]?
     /// Why `details` is missing, for example because the worker did not answer in time.
     public var detailsMissing: String?
     /// The prefix of the manifold's graph, such as `models/shop`. Nil if there is none.
     public var prefix: String?
+    /// The reason that a ready worker has passed to `WorkerContext.degraded(_:)`. Nil if it is not degraded.
+    public var degraded: String?
 
     // Only `Engine.detailedReport(within:)` sets the following values, for the commands of an agent.
     /// The state in the words of the command `status`, such as `done` for a finished job.
@@ -93,13 +98,14 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
 
     /// Whether the manifold is down after an error, or because a required input is not installed.
     public var isFailing: Bool {
-        self.state != .ready && self.standby != true
-            && (self.lastError != nil || self.inputs.contains { $0.kind == .required && $0.state == .unknown })
+        self.state != .ready && !self.standby
+            && (self.lastError != nil || self.inputs.contains { $0.kind.isRequiredAtStart && $0.state == .unknown })
     }
 
     enum CodingKeys: String, CodingKey {
-        case name, state, reason, inputs, groups, generation, attempt, abandoned, origin, standby, details, label
-        case prefix = "parent"
+        case name, state, reason, inputs, groups, generation, attempt, abandoned, origin, prefix, degraded, details,
+            label
+        case isStandby = "standby"
         case memberOf = "member-of"
         case startCount = "start-count"
         case failureCount = "failure-count"
@@ -114,7 +120,7 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
 }
 
 /// The state of a manifold.
-public enum ManifoldState: String, Sendable, Hashable, Codable, CaseIterable {
+@nonexhaustive public enum ManifoldState: String, Sendable, Hashable, Codable, CaseIterable {
     /// No manifold with this name is installed.
     case unknown
     /// The manifold waits to start, for example for a required input, or for workers that still use its previous
@@ -136,14 +142,12 @@ public enum ManifoldState: String, Sendable, Hashable, Codable, CaseIterable {
 }
 
 /// The state of an engine.
-public enum EngineState: String, Sendable, Hashable, Codable {
+@nonexhaustive public enum EngineState: String, Sendable, Hashable, Codable {
     /// `run` was not called yet.
     case idle
     /// The engine starts and restarts manifolds.
     case running
-    /// A shutdown has begun, so no further worker starts.
-    case draining
-    /// The engine stops all remaining workers, each after the workers that use its output.
+    /// A shutdown has begun. No further worker starts, and each worker stops after the workers that use its output.
     case stopping
     /// All workers have ended or were abandoned.
     case stopped

@@ -3,8 +3,8 @@
 public struct Explanation: Sendable, Hashable, Codable {
     /// The name of the manifold.
     public var name: String
-    /// How the parent in the tree of explanations depends on this manifold. Nil at the root of the tree. A deferred
-    /// input is shown as required while the parent waits for its value.
+    /// How the parent in the tree of explanations depends on this manifold. Nil at the root of the tree. An input of
+    /// the kind `deferred` or `after` is shown as required while the parent waits for its value.
     public var kind: InputKind?
     /// The state of the manifold.
     public var state: ManifoldState
@@ -25,9 +25,11 @@ public struct Explanation: Sendable, Hashable, Codable {
     /// An explanation of each input that is not available. Empty if all inputs are available, or if another part of the
     /// tree already contains these explanations.
     public var because: [Explanation]
+    /// The state as the command `status` shows it. Set only by `EngineRunner.labelled`.
+    package var label: String?
 
     enum CodingKeys: String, CodingKey {
-        case name, kind, state, reason, origin, attempt, because
+        case name, kind, state, reason, origin, attempt, because, label
         case lastError = "last-error"
         case retryInMilliseconds = "retry-in-ms"
     }
@@ -57,7 +59,7 @@ public struct Explanation: Sendable, Hashable, Codable {
         return lines.joined(separator: "\n")
     }
 
-    private var line: String {
+    var line: String {
         "\(self.name)\(self.origin.map { " [\($0)]" } ?? ""): \(self.state.rawValue): \(self.reason)"
     }
 

@@ -11,7 +11,7 @@ public struct ReloadableGraph<Settings: Equatable & Sendable>: Sendable {
 
     /// Installs the graph for the first settings.
     ///
-    /// - Throws: The error of the closure `graph`, or `InstallError` if the engine rejects the graph.
+    /// - Throws: The error of the closure `graph`, or `EngineError` if the engine rejects the graph.
     public init(_ settings: Settings, in engine: Engine, graph: @escaping @Sendable (Setting<Settings>) throws -> Graph)
         async throws
     {
@@ -21,7 +21,7 @@ public struct ReloadableGraph<Settings: Equatable & Sendable>: Sendable {
 
     /// Adds, removes and restarts workers, so that they match the graph for these settings. Does not wait for them.
     ///
-    /// - Throws: The error of the closure `graph`, or `InstallError` if the engine rejects the graph. The workers then
+    /// - Throws: The error of the closure `graph`, or `EngineError` if the engine rejects the graph. The workers then
     ///   stay as they are.
     @discardableResult
     public func reload(_ settings: Settings) async throws -> GraphChanges {

@@ -36,15 +36,13 @@ public struct Setting<Value: Equatable & Sendable>: Input {
         return part
     }
 
-    /// Passes the value to the manifold, together with a way to read its latest value. A reload compares the two to
-    /// decide whether the manifold must restart.
-    @_documentation(visibility: internal)
-    public var edges: [InputEdge] { [InputEdge(DeclaredSetting(self.value, source: self.source))] }
+    /// Not part of the public interface.
+    public var _definition: _InputDefinition<Value> {
+        _InputDefinition([InputEdge(DeclaredSetting(self.value, source: self.source))], receive: self.value(in:))
+    }
 
-    /// Returns the argument for the start function: the setting's value from the last reload before the worker was
-    /// started.
-    @_documentation(visibility: internal)
-    public func received(from values: InputValues) -> Value {
+    /// Returns the setting's value from the last reload before the worker was started.
+    private func value(in values: InputValues) -> Value {
         guard let source = self.source else { return self.value }
         return values.worker.manifold.settings.first { $0.source === source }.flatMap { $0.value as? Value }
             ?? self.value

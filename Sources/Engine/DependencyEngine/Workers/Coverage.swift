@@ -17,7 +17,7 @@ package final class Coverage: Sendable {
         var users: [ObjectIdentifier: any Covered] = [:]
         /// The users for which the engine no longer waits. They may still run.
         var abandoned: Set<ObjectIdentifier> = []
-        var programCount = 0
+        var externalWorkCount = 0
         /// The worker that holds the permit, until the permit has ended.
         var holder: WorkerContext?
         var waiter: (isDone: @Sendable (State) -> Bool, result: FirstResult<Void>)?
@@ -47,20 +47,20 @@ package final class Coverage: Sendable {
         self.change { if $0.users.removeValue(forKey: id) != nil { $0.abandoned.insert(id) } }
     }
 
-    func countPrograms(_ difference: Int) { self.change { $0.programCount += difference } }
+    func countExternalWork(_ difference: Int) { self.change { $0.externalWorkCount += difference } }
 
     var holder: WorkerContext? { self.state.withLock { $0.holder } }
 
     /// Waits until each covered worker and loan has ended or was abandoned, even if the task is cancelled.
     func untilUsersHaveEnded() async { await self.wait { $0.users.isEmpty } }
 
-    /// Stops the remaining programs, and gives up the permit when they have ended, however long that takes. This also
-    /// works in a cancelled task. Call this when the covered workers have ended.
+    /// Stops the remaining external work, and gives up the permit when it has ended, however long that takes. This
+    /// also works in a cancelled task. Call this when the covered workers have ended.
     package func end(hasFailed: Bool) async {
-        // Programs may still run although the workers have ended, for example if a probe or a leftover task has started
-        // them.
-        self.permit.stopPrograms()
-        await self.wait { $0.programCount == 0 }
+        // External work may still run although the workers have ended, for example if a probe or a leftover task has
+        // started it.
+        self.permit.expire()
+        await self.wait { $0.externalWorkCount == 0 }
         let isUnused = self.state.withLock { state in
             state.holder = nil
             return state.abandoned.isEmpty

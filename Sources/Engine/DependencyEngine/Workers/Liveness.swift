@@ -4,7 +4,7 @@ import HoldfastUtilities
 ///
 /// The engine checks a worker while it is ready, and a job while it works. It does not check during a shutdown. A
 /// worker that fails the check is stopped, and restarts as its `RestartPolicy` says.
-public enum Liveness: Sendable, Hashable {
+@nonexhaustive public enum Liveness: Sendable, Hashable {
     /// The engine keeps calling the manifold's `ready:` closure. The check fails if `failures` calls in a row throw an
     /// error or take longer than `every`.
     case probed(every: Duration = .seconds(10), failures: Int = 3)
@@ -97,7 +97,7 @@ extension WorkerHandle {
             }
             defer { self.cancelLater(call) }
             try await self.engine.clock.sleep(for: limit)
-            return isChecked ? error.withLock { $0 }.map { "\($0)" } : nil
+            return isChecked ? error.withLock { $0 }?.readableText : nil
         }
     }
 }

@@ -23,7 +23,8 @@ final class Loan: Covered {
 
     /// Runs `body` with the caller's isolation. It gets a child task, so that `cancel` does not cancel the caller.
     ///
-    /// - Throws: The error of `body`. If `cancel` has ended `body` with a `CancellationError`, `EngineError.notReady`.
+    /// - Throws: The error of `body`. If `cancel` has ended `body` with a `CancellationError`,
+    ///   `EngineError.Code.notReady`.
     func run<Result>(isolation: isolated (any Actor)?, _ body: () async throws -> Result) async throws -> Result {
         try await withoutActuallyEscaping(body) { body in
             let call = Call(body)

@@ -7,8 +7,7 @@ public struct StopSignal: Sendable {
     /// Whether the worker was asked to end.
     public var isRequested: Bool { self.state.phase == .stopping }
 
-    /// Whether the worker must not begin new work, because it was asked to drain (to finish its current work) or to
-    /// end.
+    /// Whether the worker must not begin new work, because it was asked to drain or to end.
     package var isDraining: Bool { self.state.phase >= .draining }
 
     /// Whether the worker must end because it has failed, or because an error shuts down the engine.

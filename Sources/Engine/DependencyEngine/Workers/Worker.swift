@@ -184,11 +184,25 @@ public struct WorkerContext: Sendable {
         self.send(.waits(for: what, onPurpose: onPurpose))
     }
 
+    /// Reports that the worker still runs, but does only a part of its work, or pass nil when it works fully again.
+    ///
+    /// Nothing restarts, and the worker stays ready and healthy. Reports and `Engine.why(_:)` show the latest reason
+    /// until the worker stops. The log gets one line when this condition begins, and one when it ends. So you can call
+    /// this method after each piece of work.
+    ///
+    /// An early call takes effect when the worker becomes ready. A job cannot be degraded, because it is ready only
+    /// when its work is done.
+    ///
+    /// - Parameter reason: What does not work. Only its first 256 bytes are used.
+    public func degraded(_ reason: String?) {
+        self.send(.degraded(reason.map { KnownSecrets.hide(in: $0).cut(to: 256) }))
+    }
+
     /// Creates a context without an engine, for a test of a worker. The context calls `ready` when the worker calls
     /// `ready()`.
     public static func standalone(
         manifold: String = "worker",
-        logger: Logger = Logger(label: "worker"),
+        logger: Logger = .current,
         stop: StopSignal = StopSignal.standalone().signal,
         clock: any Clock<Duration> = ContinuousClock(),
         ready: @escaping @Sendable () -> Void = {}

@@ -264,7 +264,7 @@ final class ProbeExecutor: TaskExecutor {
     func enqueue(_ job: consuming ExecutorJob) { WorkerThreads.shared.enqueue(job, of: self) }
 }
 
-/// The probe (the closure that checks whether a worker is ready) did not return in time.
+/// The probe did not return in time.
 struct ProbeTimeout: Error, CustomStringConvertible {
     let limit: Duration
     var description: String { "no answer within \(self.limit)" }
@@ -275,8 +275,8 @@ extension WorkerHandle {
     /// that throws immediately could keep a CPU core busy.
     private static let shortestPause = Duration.milliseconds(1)
 
-    /// Starts a task that calls the probe (the `ready:` closure of the manifold) until it succeeds, and then checks the
-    /// liveness. The task ends when the worker ends or is asked to stop.
+    /// Starts a task that calls the probe until it succeeds, and then checks the liveness. The task ends when the
+    /// worker ends or is asked to stop.
     private func startChecks(_ started: Manifold.StartedWorker) {
         let pause: Duration? = if case .probed(let pause, _) = self.readiness { pause } else { nil }
         guard pause != nil || self.liveness != nil else { return }
@@ -310,7 +310,7 @@ extension WorkerHandle {
             do { try await self.call(probe, within: limit) } catch {
                 try Task.checkCancellation()
                 // If the same error is repeated, report it only once.
-                let text = KnownSecrets.hide(in: "\(error)")
+                let text = KnownSecrets.hide(in: error.readableText)
                 if exchange(&lastText, with: text) != text { self.sendUnlessEnded(.probeFailed(text)) }
                 return text
             }

@@ -18,9 +18,7 @@ final class EngineLog: Sendable {
         self.logger = logger
         // `SwiftLogNoOpLogHandler` writes nothing, so do not record lines for it either.
         let isUsed = !(logger.handler is SwiftLogNoOpLogHandler) && self.recorderLevel < logger.logLevel
-        // Record no lines in an agent that runs external programs. Recorded lines are logged after a failure, and the
-        // output of a health check would then be mistaken for output of the program itself.
-        self.recorderCapacity = isUsed && !configuration.speaksOfPrograms ? 16 : 0
+        self.recorderCapacity = isUsed && configuration.recordsRecentLines ? 16 : 0
         self.clock = clock
     }
 }

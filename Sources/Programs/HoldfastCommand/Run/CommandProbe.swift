@@ -2,11 +2,12 @@ import Dispatch
 import Glibc
 import HoldfastCProcess
 import HoldfastCommandLineSupport
+import HoldfastExternalPrograms
 import HoldfastProcesses
 import HoldfastUtilities
 
-/// The health check (probe) for the command of `lease run`. It runs a shell script under a separate guard process,
-/// which kills whatever the script leaves behind.
+/// The probe for the command of `lease run`. It runs a shell script under a separate guard process, which kills
+/// whatever the script leaves behind.
 struct CommandProbe: Sendable {
     static let guardName = "probe-guard"
 

@@ -4,8 +4,8 @@ import HoldfastCommandLineSupport
 import HoldfastProcesses
 import HoldfastUtilities
 
-/// The connection from `lease run` to its guard, the process that runs the user's command (see `CommandGuard`). This
-/// type starts that process and sends messages to it. Thread-safe.
+/// The connection from `lease run` to its guard (see `CommandGuard`). This type starts that process and sends messages
+/// to it. Thread-safe.
 struct GuardConnection: Sendable {
     private let socket: MessageSocket
     /// The children that this process had before it started the guard. They do not belong to the command. For example,

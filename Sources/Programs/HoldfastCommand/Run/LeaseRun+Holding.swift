@@ -1,6 +1,7 @@
 import Glibc
 import HoldfastClient
 import HoldfastCommandLineSupport
+import HoldfastExternalPrograms
 import HoldfastProcesses
 import HoldfastUtilities
 
@@ -14,7 +15,7 @@ extension LeaseRun {
         _ unit: UnitReporter?,
         _ stage: Locked<Stage>
     ) async throws -> Termination {
-        let contender = Contender(self.terms, value: self.claim.value)
+        let contender = Contender(self.terms)
         let deadline = self.noWait ? .now : self.timeout.map { ContinuousClock.now + $0.duration }
         let claims = RunClaims(
             client: client,
@@ -107,8 +108,8 @@ extension LeaseRun {
         return status.commandStatus != 0 || self.isService
     }
 
-    /// Stops the command if it fails its health check (probe), and returns the reason. Returns nil if there is no
-    /// probe, or if the user has stopped the command first.
+    /// Stops the command if it fails its probe, and returns the reason. Returns nil if there is no probe, or if the
+    /// user has stopped the command first.
     private func stopIfUnhealthy(
         _ environment: [String: String],
         _ commandGuard: GuardConnection,

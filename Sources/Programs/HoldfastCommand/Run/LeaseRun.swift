@@ -2,6 +2,7 @@ import ArgumentParser
 import Glibc
 import HoldfastClient
 import HoldfastCommandLineSupport
+import HoldfastExternalPrograms
 import HoldfastProcesses
 import HoldfastUtilities
 
@@ -54,7 +55,12 @@ struct LeaseRun: ClusterCommand {
     @Option(help: "The priority while waiting, from 0 to 100. The highest one gets the lease first.")
     var priority = 0
 
-    @Flag(help: "Ask a holder with a lower priority to give up the lease. Requires a --priority of at least 1.")
+    @Flag(
+        help: """
+            Ask a holder with a lower priority to give up the lease. Requires a --priority of at least 1. \
+            This is unsafe for replicated data, because this host's copy may be old or empty.
+            """
+    )
     var handOver = false
 
     @Option(
@@ -145,6 +151,7 @@ struct LeaseRun: ClusterCommand {
         ServiceLease(
             duration: self.holding.duration.duration,
             holder: self.claim.holder,
+            value: self.claim.value,
             priority: self.priority,
             requestsHandover: self.handOver,
             slots: self.slots,
@@ -171,18 +178,13 @@ struct LeaseRun: ClusterCommand {
 
     var stopSignalNumber: Int32 { signalNumber(named: self.stopSignal) ?? SIGTERM }
 
-    /// Whether the command has a health check (probe) or a floating IP address. Such a command is a service, which
-    /// should never end by itself.
+    /// Whether the command has a probe or a floating IP address. Such a command is a service, which should never end by
+    /// itself.
     var isService: Bool { self.probe != nil || self.address != nil }
 
     func validate() throws {
         func require(_ condition: Bool, _ message: String) throws { if !condition { throw ValidationError(message) } }
         try require(!self.command.isEmpty, "add a command after --")
-        if let name = String(decoding: self.command[0], as: UTF8.self).split(separator: "/").last,
-            let problem = RemovedNames.problem(with: name)
-        {
-            throw ValidationError(problem)
-        }
         try require((1...Self.mostLeases).contains(self.names.count), "name 1 to \(Self.mostLeases) leases")
         try require(Set(self.names).count == self.names.count, "name each lease only once")
         try require(self.slots == 1 || self.names.count == 1, "--slots works only with one name")

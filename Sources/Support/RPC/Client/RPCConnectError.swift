@@ -27,6 +27,8 @@ package struct RPCConnectError: Error, Sendable, CustomStringConvertible {
     package var cause: (any Error)?
     /// Whether the host has answered that no process listens at the port.
     package private(set) var isPortClosed = false
+    /// The headers of the response, if the code is `refused`.
+    package internal(set) var headers = HTTPHeaders()
 
     package init(_ code: Code, _ message: String, cause: (any Error)? = nil) {
         self.code = code

@@ -166,7 +166,12 @@ final class UpgradeClientHandler: ChannelInboundHandler, RemovableChannelHandler
         case (.end, .refused(let head, let body)):
             let text = String(decoding: body.readableBytesView.prefix(1_024), as: UTF8.self)
             let line = text.prefix { !$0.isNewline }
-            self.fail(.refused(head.status), "it answered \(head.status.code): \(line)", context: context)
+            var error = RPCConnectError(
+                .refused(head.status),
+                "\(self.address): it answered \(head.status.code): \(line)"
+            )
+            error.headers = head.headers
+            self.fail(error, context: context)
         case (.end, .accepted): self.upgrade(context)
         default: break
         }

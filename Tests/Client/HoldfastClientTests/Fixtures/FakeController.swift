@@ -20,24 +20,30 @@ final class FakeController: Sendable {
 
     var address: String { "127.0.0.1:\(self.server.localAddress.port ?? 0)" }
 
-    /// All requests except logins, in order.
+    /// All requests that were passed to `answer`, in order.
     var received: [RPCRequest] { self.requests.withLock { $0 } }
 
     /// Starts a controller.
     ///
-    /// - Parameter answer: a closure that returns the answer to a request, or `nil` to send no answer. The closure can
-    ///   call its second argument to close the connection.
+    /// - Parameters:
+    ///   - answersPings: whether the controller answers pings itself, instead of passing them to `answer`.
+    ///   - answer: a closure that returns the answer to a request, or `nil` to send no answer. The closure can call its
+    ///     second argument to close the connection.
     static func start(
         token: String = "secret",
         globalTime: Int64? = nil,
+        answersPings: Bool = true,
         _ answer: @escaping @Sendable (RPCRequest, _ close: () -> Void) -> Result<JSONValue, RPCFailure>?
     ) async throws -> FakeController {
         let box = Locked<FakeController?>(nil)
         let tls = try Self.tls()
+        // Each controller has its own thread until the process ends, so that other tests cannot make it silent.
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        Self.groups.withLock { $0.append(group) }
         let server = try await HTTPServer.bind(
             host: "127.0.0.1",
             port: 0,
-            group: MultiThreadedEventLoopGroup.singleton,
+            group: group,
             tls: { tls },
             logger: Logger(label: "fake") { _ in SwiftLogNoOpLogHandler() }
         ) { request in
@@ -55,6 +61,7 @@ final class FakeController: Sendable {
                         if let globalTime { welcome.append("global-time-ms", .int(globalTime)) }
                         return reply.succeed(.object(welcome))
                     }
+                    if answersPings, request.method == "Ping" { return reply.succeed([:]) }
                     box.withLock { $0 }?.requests.withLock { $0.append(request) }
                     switch answer(request, { info.close("closed by the test") }) {
                     case .success(let value): reply.succeed(value)
@@ -74,6 +81,8 @@ final class FakeController: Sendable {
     /// Keeps the replies that the test never sends. A reply that is deallocated without being sent would send an error
     /// to the client.
     private static let kept = Locked<[RPCReply]>([])
+
+    private static let groups = Locked<[MultiThreadedEventLoopGroup]>([])
 
     private struct Handler: RPCHandler {
         var answer: @Sendable (RPCRequest, RPCReply) -> Void

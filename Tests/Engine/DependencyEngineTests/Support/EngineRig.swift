@@ -15,6 +15,14 @@ func withManualEngine<Result>(
     }
 }
 
+/// Runs an engine, and installs `graph` at run time, so that the test can update and remove its prefixes.
+func withTenants(_ graph: Graph, clock: ManualClock? = nil, _ body: (Engine) async throws -> Void) async throws {
+    try await withEngine(clock: clock) { engine in
+        try await engine.install(graph)
+        try await body(engine)
+    }
+}
+
 /// A worker that writes a line to a journal when it starts and when it ends.
 struct Recording: Worker {
     var name: String

@@ -123,7 +123,7 @@ struct MachineRig {
 extension EngineMachine {
     /// Removes and adds manifolds in one step. A name in both lists is replaced, as after a reload that has changed its
     /// inputs.
-    mutating func update(removing names: [String], installing manifolds: [Manifold], now: Duration) throws(InstallError)
+    mutating func update(removing names: [String], installing manifolds: [Manifold], now: Duration) throws(EngineError)
     {
         var removal = GraphPlan()
         for name in names { removal.previous.formUnion(try self.plan(removing: name).previous) }
@@ -166,8 +166,8 @@ func declare(
     site: String? = nil,
     origin: String? = nil
 ) -> Manifold {
-    func edges(_ names: [String], _ kind: InputKind, isAfter: Bool = false) -> [InputEdge] {
-        names.map { InputEdge(name: $0, kind: kind, valueType: Void.self, isAfter: isAfter) }
+    func edges(_ names: [String], _ kind: InputKind) -> [InputEdge] {
+        names.map { InputEdge(name: $0, kind: kind, valueType: Void.self) }
     }
     let site = site ?? "Graph/\(name).swift:1"
     return Manifold(
@@ -175,7 +175,7 @@ func declare(
         site: site,
         origin: origin,
         edges: edges(needs, .required) + edges(optional, .optional) + edges(deferred, .deferred)
-            + edges(after, .required, isAfter: true)
+            + edges(after, .after)
             + collects.map { InputEdge(name: $0, kind: .optional, valueType: groupType, isGroup: true) },
         outputType: outputType,
         start: { _ in throw Broken() },

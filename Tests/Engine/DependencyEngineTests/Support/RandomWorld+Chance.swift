@@ -47,7 +47,7 @@ extension RandomWorld {
         manifold.needsEngine = self.chance(0.15)
         // These inputs accept each type of output.
         manifold.edges = manifold.edges.map {
-            $0.isGroup ? $0 : InputEdge(name: $0.name, kind: $0.kind, valueType: NamedInputs.self, isAfter: $0.isAfter)
+            $0.isGroup ? $0 : InputEdge(name: $0.name, kind: $0.kind, valueType: NamedInputs.self)
         }
         manifold.stopsFirst = self.chance(0.05)
         manifold.settings = [DeclaredSetting(self.random.next())]

@@ -21,7 +21,7 @@ extension RandomWorld {
         var received: [(ManifoldID, Int)] = []
         for (index, input) in self.machine.nodes[id].inputs.enumerated() {
             let generation = self.machine.nodes[id].received[index]
-            if input.kind == .required && !input.isAfter && generation == 0 {
+            if input.kind == .required && generation == 0 {
                 self.violation("\(name) starts without a required input")
             }
             if generation != 0 { received.append((input.provider, generation)) }

@@ -56,7 +56,7 @@ extension RandomWorld {
     /// versions that its running required inputs use.
     func versions(of id: ManifoldID) -> Set<UInt64> {
         let node = self.machine.nodes[id]
-        let inputs = node.inputs.filter { $0.kind == .required && !$0.isAfter }
+        let inputs = node.inputs.filter { $0.kind == .required }
             .flatMap { self.instances[Key(id: $0.provider, generation: $0.generation)]?.versions ?? [] }
         return Set(inputs + (node.manifold?.settings ?? []).compactMap { $0.value as? UInt64 })
     }
@@ -64,7 +64,7 @@ extension RandomWorld {
     /// The versions of the settings that this manifold and its required inputs would use in a newly started engine.
     func freshVersions(of name: String) -> Set<UInt64> {
         guard let manifold = self.declared.first(where: { $0.name == name }) else { return [] }
-        let inputs = manifold.edges.filter { $0.kind == .required && !$0.isAfter }.flatMap {
+        let inputs = manifold.edges.filter { $0.kind == .required }.flatMap {
             self.freshVersions(of: $0.name)
         }
         return Set(inputs + manifold.settings.compactMap { $0.value as? UInt64 })

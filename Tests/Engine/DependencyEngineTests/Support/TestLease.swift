@@ -16,15 +16,12 @@ final class TestLease: Sendable {
             (self.token, self.onEnd) = (token, onEnd)
         }
 
-        var lease: LeaseEnvironment.Lease { .init(name: "fake", holder: "test", token: self.token, slot: 1) }
-        var deadlines: ProgramDeadlines { ProgramDeadlines(stop: .zero, kill: .zero) }
         var endReason: String { "the test has ended the tenure" }
         var isEnding: Bool { self.state.watched.current >= .requested }
         var isLost: Bool { self.state.watched.current == .lost || self.hasExpired.withLock { $0 } }
 
-        func changes() -> AsyncStream<Void> { AsyncStream { $0.finish() } }
         func untilRequested() async throws { try await self.until(.requested) }
-        func stopPrograms() {}
+        func expire() {}
         func end(isUnused: Bool, hasFailed: Bool) { self.onEnd(isUnused) }
 
         func untilLost() async throws -> Duration {

@@ -13,7 +13,7 @@ func stoppedManifolds(byRestarting name: String, in engine: Engine) async throws
     @Test("a bounce of the database would stop the server first")
     func impact() async throws {
         try await withEngine(application) { engine in
-            try await engine.ready(["web"])
+            try await engine.ready("web")
             #expect(try await stoppedManifolds(byRestarting: "database", in: engine) == ["web", "database"])
         }
     }
@@ -21,7 +21,7 @@ func stoppedManifolds(byRestarting name: String, in engine: Engine) async throws
     @Test("the graph can be drawn")
     func graph() async throws {
         try await withEngine(application) { engine in
-            try await engine.ready(["web"])
+            try await engine.ready("web")
             let drawing = await engine.graph(.svg)
             #expect(drawing.hasPrefix("<"))
         }

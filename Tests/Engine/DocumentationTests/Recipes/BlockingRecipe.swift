@@ -27,7 +27,7 @@ struct Thermometer: Worker {
     @Test("a worker that blocks its thread for short times ends when the engine stops it")
     func stops() async throws {
         try await withEngine([Manifold("thermometer") { Thermometer(sensor: Sensor()) }]) { engine in
-            try await engine.ready(["thermometer"])
+            try await engine.ready("thermometer")
         }
     }
 }

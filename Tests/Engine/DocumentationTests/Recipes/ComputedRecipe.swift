@@ -28,7 +28,7 @@ struct Catalogue: Worker {
     @Test("a value is computed again when its input has restarted")
     func restart() async throws {
         try await withEngine([.database, .prices, .catalogue]) { engine in
-            try await engine.ready(["catalogue"])
+            try await engine.ready("catalogue")
             try await engine.bounce(.database)
             try await until(engine) { $0["catalogue"]?.generation == 2 && $0["catalogue"]?.state == .ready }
             #expect(await engine.report()["prices"]?.generation == 2)

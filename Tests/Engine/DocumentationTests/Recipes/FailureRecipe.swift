@@ -98,8 +98,8 @@ func runApplication() async throws {
         do {
             try await run.value
             Issue.record("the engine ended without an error")
-        } catch EngineError.budgetSpent(_, let code, _) {
-            #expect(code == 78)
+        } catch let error as EngineError {
+            #expect(error.code == .budgetSpent && error.exitStatus == 78)
         }
     }
 

@@ -35,7 +35,7 @@ struct Publisher: Worker {
     func run(_ context: WorkerContext) async throws { await context.stop.wait() }
 
     func publish() async throws -> Int {
-        try await self.subscribers.value(timeout: .seconds(5)).count
+        try await self.subscribers.value(within: .seconds(5)).count
     }
 }
 
@@ -73,7 +73,7 @@ extension Manifold {
     @Test("a router receives all routes, and a reader runs without a cache")
     func runs() async throws {
         try await withEngine([.status, .router, .reader, .database]) { engine in
-            try await engine.ready(["router", "reader"])
+            try await engine.ready("router", "reader")
         }
     }
 

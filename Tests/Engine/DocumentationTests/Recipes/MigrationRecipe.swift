@@ -31,7 +31,7 @@ struct Shop: Worker {
         let database = Database()
         let constant = Manifold.constant(.database, database)
         try await withEngine([constant, .migration, .shop]) { engine in
-            try await engine.ready(["shop"])
+            try await engine.ready("shop")
             #expect(await database.isMigrated)
             try await engine.bounce(.database)
             try await until(engine) { $0["shop"]?.generation == 2 && $0["shop"]?.state == .ready }

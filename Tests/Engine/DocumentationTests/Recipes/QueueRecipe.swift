@@ -60,7 +60,7 @@ struct Forwarder: Worker {
                 for number in 1...100 { outbox.yield("\(number)") }
             }
         }
-        try await withEngine([.outbox(broker), producer]) { try await $0.ready(["producer"]) }
+        try await withEngine([.outbox(broker), producer]) { try await $0.ready("producer") }
         #expect(await broker.sent == 100)
     }
 

@@ -58,7 +58,7 @@ extension Manifold {
             #expect(why == expected)
             index.load()
             clock.advance(by: .seconds(1))
-            try await engine.ready(["page"])
+            try await engine.ready("page")
         }
     }
 }

@@ -28,7 +28,7 @@ extension Manifold {
     @Test("a server with a database is ready when it has called ready()")
     func runs() async throws {
         try await withEngine([.settings, .database, .web]) { engine in
-            try await engine.ready(["web"])
+            try await engine.ready("web")
         }
     }
 }

@@ -14,7 +14,7 @@ let application = Graph {
         let database = Database()
         let graph = try application.replacing(.database, with: database)
         try await withEngine(graph) { engine in
-            try await engine.ready(["web"])
+            try await engine.ready("web")
         }
         #expect(await database.isOpen)
     }

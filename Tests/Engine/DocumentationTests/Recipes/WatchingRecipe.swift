@@ -42,7 +42,7 @@ func measuredEngine() -> Engine {
         let outbox = Outbox()
         await outbox.add()
         try await withEngine([Manifold("outbox") { outbox }, .database]) { engine in
-            try await engine.ready(["outbox", "database"])
+            try await engine.ready("outbox", "database")
             #expect(await status(of: engine) == ["database ready", "outbox ready waiting=1"])
         }
     }
@@ -50,7 +50,7 @@ func measuredEngine() -> Engine {
     @Test("the timeline shows the last restart and the first start")
     func timeline() async throws {
         try await withEngine(application) { engine in
-            try await engine.ready(["web"])
+            try await engine.ready("web")
             try await engine.bounce("database")
             try await until(engine) { $0["web"]?.generation == 2 && $0["web"]?.state == .ready }
             let (svg, text) = await pictures(of: engine)
@@ -64,9 +64,11 @@ func measuredEngine() -> Engine {
         let factory = TestMetrics()
         let clock = ManualClock()
         let engine = Engine(metrics: factory, clock: clock)
-        try await engine.install([.database])
+        try await engine.install([
+            .computed(Resource<Void?>("degraded")) { WorkerContext.current?.degraded("so that its metric exists") }
+        ])
         let run = Task { try await engine.run() }
-        try await engine.ready(["database"])
+        try await engine.ready("degraded")
         engine.shutdown()
         try await run.value
         let labels =

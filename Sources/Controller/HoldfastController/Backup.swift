@@ -1,0 +1,52 @@
+import DependencyEngine
+import FoundationEssentials
+import Glibc
+import HoldfastClusterIdentity
+import HoldfastFormats
+import HoldfastLeases
+import HoldfastResources
+import HoldfastUtilities
+
+/// The contents of a backup file.
+struct Backup {
+    let header: BackupHeader
+    let state: LeaseState
+
+    /// Reads the file. Blocks the calling thread.
+    init(path: String) throws {
+        guard let file = try? Data(contentsOf: URL(filePath: path), options: .alwaysMapped) else {
+            throw ConfigurationError("\(path) cannot be read: check the path, and let user \(geteuid()) read the file")
+        }
+        guard file.count <= 1 << 30, let header = BackupHeader(file) else {
+            throw ConfigurationError("\(path) is not a backup: name a file that 'holdfast backup' has written")
+        }
+        self.header = header
+        do { self.state = try LeaseState(decoding: Array(file.dropFirst(header.line.utf8.count))) } catch {
+            let remedy =
+                error.code == .unknownVersion
+                ? "restore it with the release that wrote it, and then upgrade" : "use another backup"
+            throw ConfigurationError("\(path) cannot be restored (\(error)): \(remedy)")
+        }
+    }
+
+    /// Returns the first state of a cluster that is restored at `now`, in microseconds since 1970.
+    ///
+    /// The new fencing tokens must exceed those that the old cluster has issued after the backup. That needs a correct
+    /// clock, or a value of `tokensAbove` from the operator.
+    ///
+    /// - Parameter keepsAdministrator: false if the account `admin` gets a new token.
+    func restored(tokensAbove: UInt64, now: UInt64, keepsAdministrator: Bool) throws -> LeaseState {
+        let time = self.header.seconds * 1_000_000
+        guard now >= time || tokensAbove > self.state.lastToken.rawValue else {
+            throw ConfigurationError(
+                "this host's clock is behind the time of the backup: correct the clock, or run 'holdfastd restore' "
+                    + "with --tokens-above and a token that the old cluster cannot have reached"
+            )
+        }
+        let unreached = self.state.unreachedToken(backupTime: time, now: now)
+        // Leave out the internal accounts that cannot log in; see `reservedAccountPrefix`.
+        return self.state.restored(tokensAbove: max(unreached, FencingToken(tokensAbove))) {
+            (keepsAdministrator || $0 != ClusterBootstrap.administrator) && !$0.hasPrefix(reservedAccountPrefix)
+        }
+    }
+}

@@ -1,0 +1,105 @@
+/// Lets an agent replace the texts of the engine's reports and log lines. Each default is the engine's own text.
+///
+/// The engine calls these methods on its own thread, so they must not block.
+package protocol EngineWording: Sendable {
+    /// Returns the word that users see for one of the engine's words, such as `worker` or the name of a state.
+    func term(_ word: String) -> String
+    /// Returns the word that users see for the name of an event.
+    func term(forEvent name: String) -> String
+    /// Returns the state of a worker as the command `status` shows it.
+    func label(of worker: WorkerSummary) -> String
+    /// Describes an engine that does not run.
+    func text(of state: EngineState) -> String
+    /// Describes why a worker stops, or returns nil for the engine's own text.
+    ///
+    /// - Parameter input: the name of the provider, if the reason is `inputStopped`.
+    func text(of reason: StopReason, input: String?) -> String?
+    /// Describes a worker whose start function runs.
+    var startingText: String { get }
+    /// Describes a worker that an operator has parked.
+    var parkedText: String { get }
+    /// Returns the line of an explanation for one worker.
+    func line(for cause: Explanation, label: String) -> String
+    /// Returns the log line of an event. `worker` is nil for an event of the whole engine.
+    func line(for event: EngineEvent, of worker: WorkerSummary?) -> EventLine
+}
+
+extension EngineWording {
+    package func term(_ word: String) -> String { word }
+    package func term(forEvent name: String) -> String { name }
+    package func label(of worker: WorkerSummary) -> String { worker.isFinishedJob ? "done" : worker.state.rawValue }
+    package func text(of state: EngineState) -> String { "the engine is \(state.rawValue)" }
+    package func text(of reason: StopReason, input: String?) -> String? { nil }
+    package var parkedText: String { "parked on request" }
+    package var startingText: String { "its start function runs" }
+    package func line(for cause: Explanation, label: String) -> String { cause.line }
+    package func line(for event: EngineEvent, of worker: WorkerSummary?) -> EventLine { .standard }
+}
+
+/// The engine's own texts.
+package struct StandardWording: EngineWording {
+    package init() {}
+}
+
+/// How an event appears in the log.
+package enum EventLine: Sendable {
+    case standard
+    /// The engine's own line, but only at the level `debug`.
+    case hidden
+    case text(String)
+}
+
+/// The facts about a worker from which an `EngineWording` chooses its texts.
+package struct WorkerSummary: Sendable {
+    package let name: String
+    package let state: ManifoldState
+    package let hasInstance: Bool
+    /// Whether the manifold is installed, and was not declared in a file.
+    package let isDeclaredInCode: Bool
+    package let isJob: Bool
+    package let isManualJob: Bool
+    /// Whether the worker is a job that has done its work, even if it is stopping now.
+    package var hasDoneJob: Bool
+    /// Whether the worker waits for a permit.
+    package let isStandby: Bool
+    /// Whether the worker waits only because another holder has the permit.
+    package let isActiveElsewhere: Bool
+    package let isParkedOnRequest: Bool
+    package let failuresInARow: Int
+    /// Why the worker is stopping, or why it has stopped if this summary belongs to such an event.
+    package var stopReason: StopReason?
+
+    package var isFinishedJob: Bool { self.isJob && self.state == .ready }
+}
+
+extension EngineMachine {
+    func summary(_ id: ManifoldID) -> WorkerSummary {
+        let node = self.nodes[id]
+        var stopReason: StopReason?
+        if case .stopping(_, let stop) = node.state { stopReason = stop.reason }
+        return WorkerSummary(
+            name: node.name,
+            state: self.manifoldState(id),
+            hasInstance: node.hasInstance,
+            isDeclaredInCode: node.manifold?.isFromFile == false,
+            isJob: node.isJob,
+            isManualJob: node.isManualJob,
+            hasDoneJob: node.isJob && node.readySince != nil,
+            isStandby: node.isStandby,
+            isActiveElsewhere: node.isOff,
+            isParkedOnRequest: node.hold == .parkedOnRequest,
+            failuresInARow: node.failures.inARow,
+            stopReason: stopReason
+        )
+    }
+
+    /// The summary of an event's worker. The worker may have changed since, so the event's own facts take precedence.
+    func summary(for event: MachineEvent) -> WorkerSummary? {
+        guard var summary = event.manifold.map(self.summary) else { return nil }
+        summary.hasDoneJob = event.isDone
+        if case .stop(let reason) = event.details { summary.stopReason = reason }
+        return summary
+    }
+
+    func label(_ id: ManifoldID) -> String { self.wording.label(of: self.summary(id)) }
+}

@@ -1,0 +1,100 @@
+import DependencyEngine
+import EngineAgent
+import Glibc
+import HoldfastSettings
+import HoldfastUtilities
+import Logging
+import ProcessWorkers
+
+/// The process of `holdfast-agent run`.
+struct RunningStack: Supervised {
+    private let command: RunStack
+    private let process: AgentProcess
+    /// This is determined only once, because a symbolic link in the path can change.
+    private let location: StackLocation?
+    private let stack: Stack
+    private let configured: ConfiguredEngine<NoSettings>
+    private let progress: Locked<StackProgress>
+
+    let needsPolling = false
+
+    var control: EngineControl { self.configured.control }
+
+    var reasonToKeepRunning: String? {
+        guard StackOptions.isService else { return nil }
+        return "systemd would start this stack again: stop its unit with systemctl, or name the programs to stop"
+    }
+
+    /// Reads the files, and installs the programs.
+    init(_ command: RunStack, in process: AgentProcess) async throws {
+        let (location, state) = (command.files.location, command.state.directory(of: HoldfastAgent.name))
+        try await command.address.lockIfPossible {
+            try await command.address.lock(location, selection: command.selection)
+        }
+        if let state { try await ProcessLock.acquire(stateDirectory: state) }
+        let metrics = try AgentMetrics(listen: command.listen.address)
+        let settings =
+            try process.start(version: programVersion, path: command.files.config.path) as LoadedSettings<NoSettings>
+        (self.command, self.process, self.location) = (command, process, location)
+        self.progress = Locked(StackProgress(logger: process.logger))
+        self.stack = Stack(try command.files.source(), selection: command.selection)
+        self.configured = try await self.stack.makeEngine(
+            settings,
+            state: state,
+            logger: process.logger,
+            metrics: metrics.factory
+        )
+        self.stack.commit(logger: process.logger)
+        try await metrics.serve(self, name: HoldfastAgent.name, logger: process.logger)
+    }
+
+    func socketPath() async throws -> String? {
+        try await self.command.address.lock(self.location, selection: self.command.selection)
+    }
+
+    func status(_ report: EngineReport) async -> AgentHealth {
+        let runner = self.control.engine.runner
+        let manual = await runner.unrequestedWorkers
+        if report.state == .running, report.manifolds.allSatisfy({ manual.contains($0.name) }) {
+            return AgentHealth(unhealthy: "nothing runs, because all programs are manual")
+        }
+        var rules = HealthRules(essential: [], essentialPrograms: self.stack.essentialPrograms)
+        rules.watchesAll = true
+        rules.unlisted = [Resource<any ProgramLeases>.programLeases.name]
+        return await runner.health(report, rules)
+    }
+
+    func observe(_ report: EngineReport) -> Bool {
+        self.progress.withLock { $0.logSlowStarts(in: report, now: .sinceBoot()) }
+    }
+
+    func observeStop() async {
+        let runner = self.control.engine.runner
+        let running = await runner.runningWorkers.filter { !$0.isDeclaredInCode && !$0.hasDoneJob }.map(\.name)
+        let awaited = await runner.endingWorkers.filter(running.contains)
+        self.progress.withLock {
+            $0.logStop(
+                awaiting: awaited,
+                running: running,
+                hasSignal: Engine.hasReceivedSignal,
+                hasTerminal: isatty(STDERR_FILENO) == 1
+            )
+        }
+    }
+
+    func reload() async throws -> String {
+        let summary = try await self.configured.reload(in: self.process, path: self.command.files.config.path)
+        self.stack.commit(logger: self.process.logger)
+        return summary
+    }
+
+    func plannedEnd(after error: EngineError?) -> String? {
+        self.stack.statusOfEndingProgram.map { "the stack has ended with status \($0)" }
+    }
+
+    func exitStatus(after error: EngineError?) -> Int32 {
+        // If the agent stops before an awaited program has ended by itself, exit with a failure, because interrupted
+        // tests have not passed.
+        self.stack.statusOfEndingProgram ?? (self.stack.awaitsProgram ? EXIT_FAILURE : error?.exitStatus ?? 0)
+    }
+}

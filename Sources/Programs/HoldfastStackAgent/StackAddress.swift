@@ -1,0 +1,108 @@
+import ArgumentParser
+import EngineAgent
+import Glibc
+import HoldfastAgentCommands
+import HoldfastCommandLineSupport
+import HoldfastStackFiles
+
+/// The option that selects the lines of a stack in the journal.
+struct StackUnit: JournalUnit {
+    typealias Wording = StackCommandWording
+
+    static let program = HoldfastAgent.name
+
+    @Option(help: "Show only this unit, such as \(HoldfastAgent.name).service.")
+    var unit: String?
+}
+
+/// Determines the socket of a stack, for the agent itself and for its commands.
+struct StackAddress: AgentAddress {
+    typealias Unit = StackUnit
+
+    @Option(
+        help: ArgumentHelp(
+            "The control socket. (default: that of the nearest stack, or else of the service)",
+            valueName: "path"
+        )
+    )
+    var socket: String?
+
+    static var defaultsToService: Bool { Self.nearestStack == nil }
+
+    /// Locks the agent's control socket, so that no second agent can use it, and returns its path.
+    ///
+    /// - Parameter selection: the programs that the user wants to run.
+    func lock(_ location: StackLocation?, selection: [String]) async throws -> String {
+        let (path, isPrivate) = try Self.sockets.choosePath(
+            self.socket,
+            name: AgentSockets.name(ofStack: location?.folder)
+        )
+        if self.socket == nil { try await Self.refuseSecondAgent(in: location?.folder, selection: selection) }
+        try await AgentSockets.lock(path)
+        if isPrivate, let location {
+            unlink("\(path).file")
+            symlink(location.file, "\(path).file")
+        }
+        return path
+    }
+
+    private static func refuseSecondAgent(in folder: String?, selection: [String]) async throws {
+        guard let folder else {
+            return try await AgentSockets.refuseSecondAgent(at: Self.sockets.service, for: Self.sockets.service)
+        }
+        guard let other = await Self.sockets.runningAgent(stack: folder) else { return }
+        let start = selection.isEmpty ? "" : "run 'start \(selection.joined(separator: " "))' in that stack, or "
+        try await AgentSockets.refuseSecondAgent(
+            at: other,
+            for: "the stack in \(folder)",
+            remedy: "\(start)stop that agent first"
+        )
+    }
+
+    /// Returns the socket of the agent that runs the programs declared in the current folder or the nearest folder
+    /// above it. If there is no such folder, returns the socket of the systemd service. Prints the choice to standard
+    /// error.
+    static func findAgent() async throws -> (path: String, owner: uid_t?) {
+        let folder = Self.nearestStack
+        func announce(_ folder: String?, _ owner: String = "") {
+            Terminal.write(
+                "\(folder.map { "stack \($0)" } ?? "service \(HoldfastAgent.name)")\(owner)\n",
+                toStandardError: true
+            )
+        }
+        if let path = await Self.sockets.runningAgent(stack: folder) {
+            announce(folder)
+            return (path, nil)
+        }
+        // Choose the folders for which to look for an agent of another user, in case no nearby folder declares
+        // programs. On a host with systemd, there are none. The command is then meant for the systemd service, and must
+        // not reach another user's agent just because the service is down.
+        let withoutFile: [String?] = access("/run/systemd/system", F_OK) == 0 ? [] : Self.enclosingFolders + [nil]
+        if let other = await Self.sockets.agentOfOtherUser(stacks: folder.map { [$0] } ?? withoutFile) {
+            announce(other.folder, " of user \(other.user)")
+            return (other.socket, other.user)
+        }
+        throw CommandError(
+            folder.map {
+                "the stack in \($0) is not running for this user: start it there with '\(HoldfastAgent.name)'. If it runs, use the agent's user and its --socket"
+            }
+                ?? "there is no stack in this folder or above, and the service is not running or needs root: change the folder, or use --socket"
+        )
+    }
+
+    /// The current folder and all its parent folders, nearest first.
+    private static var enclosingFolders: [String] {
+        guard let parts = realPath(of: ".")?.split(separator: "/") else { return [] }
+        return (0...parts.count).reversed().map { "/" + parts.prefix($0).joined(separator: "/") }
+    }
+
+    /// The nearest folder that declares programs, searching upwards from the current folder. Nil if there is none, or
+    /// if the systemd service reads its programs from that folder.
+    static var nearestStack: String? {
+        let folder = Self.enclosingFolders.first {
+            (try? PluginDirectory(path: $0).list(suffixes: [ProgramFiles.stackName]))?.isEmpty == false
+                || Self.sockets.hasStack(in: $0)
+        }
+        return folder.flatMap { StackOptions.isServiceFolder($0) ? nil : $0 }
+    }
+}

@@ -1,0 +1,97 @@
+import ArgumentParser
+import DependencyEngine
+import EngineAgent
+import FoundationEssentials
+import HoldfastCommandLineSupport
+import HoldfastSettings
+import HoldfastSystemd
+
+// The commands that read the stack's files. They need no running agent.
+
+struct RunStack: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "run",
+        abstract: "Run the stack until Ctrl-C or SIGTERM."
+    )
+
+    @OptionGroup var files: StackOptions
+    @OptionGroup var listen: ListenOption
+    @OptionGroup var address: StackAddress
+    @OptionGroup(visibility: .hidden) var state: StateOption
+    @Argument(help: ArgumentHelp("Run only these programs, and what they need.", valueName: "name"))
+    var selection: [String] = []
+
+    @concurrent func run() async {
+        let process = AgentProcess(name: HoldfastAgent.name, wording: StackWording())
+        process.sink.console.translateMetadata(with: StackWording().translate(metadata:))
+        await process.run { try await RunningStack(self, in: process) }
+    }
+}
+
+struct CheckStack: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "check",
+        abstract: "Check the stack without running it. The exit status is 78 if it is invalid."
+    )
+
+    @OptionGroup var files: StackOptions
+    @Flag(help: ArgumentHelp("Print each effective setting and its source.", visibility: .hidden))
+    var show = false
+
+    @concurrent func run() async throws {
+        try await ConfiguredEngine.check(
+            agent: HoldfastAgent.name,
+            path: self.files.config.path,
+            showsValues: self.show
+        ) {
+            let stack = Stack(try self.files.source())
+            let configured = try await stack.makeEngine($0, logger: $1)
+            for warning in stack.warnings { Terminal.printError("warning: \(warning)") }
+            return configured
+        }
+    }
+}
+
+struct PrintUnit: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "unit",
+        abstract: "Print a hardened systemd unit that runs the stack with these options."
+    )
+
+    @OptionGroup var files: StackOptions
+    @OptionGroup var listen: ListenOption
+    @OptionGroup var unit: UnitOptions
+    @OptionGroup(visibility: .hidden) var credentials: CredentialOptions
+
+    func run() throws {
+        if self.unit.hasTemporaryUser {
+            Terminal.printError(
+                "this unit has a temporary user and a sandbox. If programs have the key \"user\", add --user root --no-sandbox"
+            )
+        }
+        try self.unit.print(
+            agent: HoldfastAgent.name,
+            paths: [
+                ("--config", self.files.config.file), ("--plugins", self.files.plugins),
+                ("--file", self.files.stackFile?.path),
+            ],
+            listen: self.listen,
+            credentials: self.credentials
+        )
+    }
+}
+
+struct PrintCatalog: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "catalog",
+        abstract: "Print the explanations of events for 'journalctl -x'.",
+        shouldDisplay: false
+    )
+
+    func run() {
+        let words = [("worker", "program"), ("Worker", "Program"), ("parked", "stopped"), ("The engine", "The agent")]
+        Terminal.write(
+            words.reduce(JournalCatalog(program: HoldfastAgent.name).text) { $0.replacing($1.0, with: $1.1) }
+        )
+    }
+}

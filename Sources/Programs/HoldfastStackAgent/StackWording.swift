@@ -1,0 +1,162 @@
+import DependencyEngine
+import EngineAgent
+import HoldfastAPIMessages
+import HoldfastAgentCommands
+import HoldfastJSON
+import HoldfastUtilities
+import Logging
+
+/// The texts of the agent for people who think in programs, and not in workers.
+struct StackWording: AgentWording {
+    let listCommand = StackCommandWording.listCommand
+    let parkedText = "stopped on request"
+    let startingText = "it is being started"
+
+    private static let terms = [
+        "worker": "program", "manifold": "program", "manifolds": "programs", "inputs": "needs",
+        "engine": "stack", "bounce": "restart", "backing-off": "retrying", "parked": "stopped", "unknown": "undeclared",
+    ]
+    private static let events = [
+        "backing-off": "retrying", "bounced": "restarted", "parked": "stays-stopped", "resumed": "start-requested",
+        "installed": "added", "uninstalled": "removed", "worker-changed": "program-changed", "engine": "stack",
+    ]
+
+    func term(_ word: String) -> String { Self.terms[word] ?? word }
+    func term(forEvent name: String) -> String { Self.events[name] ?? name }
+
+    /// Translates the keys of a log line, and the name of its event.
+    func translate(metadata: [String: String]) -> [String: String] {
+        Dictionary(metadata.map { (self.term($0), $0 == "event" ? self.term(forEvent: $1) : $1) }) { first, _ in first }
+    }
+
+    func label(of program: WorkerSummary) -> String {
+        switch program.state {
+        case .ready: program.isJob ? "done" : "ready"
+        case .started where program.isStandby: program.isActiveElsewhere ? "standby" : "waiting"
+        case .starting, .started: program.isJob ? "running" : "starting"
+        case .backingOff: program.failuresInARow > 0 ? "failed" : "waiting"
+        case .parked where !program.isParkedOnRequest: "failed"
+        case .parked where program.isManualJob && program.failuresInARow > 0: "failed"
+        case .parked: "stopped"
+        default: program.state.rawValue
+        }
+    }
+
+    func text(of state: EngineState) -> String { "the stack is \(state == .idle ? "starting" : "stopping")" }
+
+    func text(of reason: StopReason, input: String?) -> String? {
+        switch reason {
+        case .bounceRequested: "it restarts on request"
+        case .bounceRequestedByWorker: "its lease has ended"
+        case .inputStopped: "it needs \(input ?? "")"
+        case .settingsChanged, .replaced: "its declaration has changed"
+        case .parked: "on request"
+        case .uninstalled: "it is no longer declared"
+        case .shutdown: "the stack stops"
+        case .inputRedeclared, .optionalInputsChanged, .failed, .startTooSlow, .readyTooSlow: nil
+        }
+    }
+
+    func text(of error: EngineError) -> String {
+        let (program, cause) = (error.manifolds.first ?? "", error.underlyingError?.readableText ?? "")
+        return switch error.code {
+        case .fatal: "\(program) failed: \(cause)"
+        case .budgetSpent: "\(program) failed, so the stack has ended: \(cause)"
+        case .failedStops:
+            error.stopProblems.map { "\($0) did not stop cleanly: \($1)" }.sorted().joined(separator: "\n")
+        case .ended: "the stack is stopping"
+        default: error.description
+        }
+    }
+
+    func summary(of error: EngineError) -> String {
+        guard error.code == .failedStops else { return self.text(of: error) }
+        // List only the names, because the log already has a line about each problem.
+        return "\(error.manifolds.abbreviated()) did not stop cleanly"
+    }
+
+    func line(for cause: Explanation, label: String) -> String {
+        "\(cause.name): \(cause.reason.hasPrefix(label) ? "" : "\(label): ")\(cause.reason)"
+    }
+
+    /// Does not say that the agent has failed, because the cause is one of the user's programs or files.
+    func line(forFailure problem: String) -> (level: Logger.Level, text: String) { (.error, problem) }
+
+    func line(for request: EngineMethod, worker: String, usesJournal: Bool) -> (level: Logger.Level, text: String) {
+        let command = [.bounce: "restart", .park: "stop", .resume: "start"][request] ?? request.rawValue.lowercased()
+        // Without a journal, log most commands only at the level `debug`. The user already sees the lines that report
+        // the program's stop and start.
+        return (usesJournal || request == .signal ? .notice : .debug, "a command asked to \(command) \(worker)")
+    }
+
+    func line(forSavedPark worker: String, reason: String) -> String {
+        "\(worker) stays \(reason): use the command 'start \(worker)'"
+    }
+
+    /// Shows only the start, the failure and the stop of a program.
+    func line(for event: EngineEvent, of program: WorkerSummary?) -> EventLine {
+        guard let program else { return event.engineState == .stopping ? .text("stopping the stack") : .hidden }
+        // The connection to the cluster is not one of the user's programs, so show it only if it fails.
+        guard !program.isDeclaredInCode || event.error != nil else { return .hidden }
+        return self.text(of: event, program).map { .text("\(program.name) \($0)") } ?? .hidden
+    }
+
+    private func text(of event: EngineEvent, _ program: WorkerSummary) -> String? {
+        let delay = event.retryIn.map { "\($0.wholeMilliseconds / 1_000).\($0.wholeMilliseconds / 100 % 10)s" }
+        switch event.kind {
+        case .ready: return program.hasDoneJob ? "is done" : "is ready"
+        case .failed: return "failed: \(event.error ?? "")" + (delay.map { " (next attempt in \($0))" } ?? "")
+        case .bounced where program.stopReason == .bounceRequestedByWorker: return "stops: \(event.reason ?? "")"
+        case .bounced: return "restarts\(delay.map { " in \($0)" } ?? ""): \(event.reason ?? "")"
+        case .abandoned: return "cannot be killed, and may still run"
+        case .warning: return (event.reason ?? "") + (event.error.map { ": \($0)" } ?? "")
+        case .parked: return event.error.map { "failed, and is not restarted: \($0)" }
+        case .stopped:
+            if let error = event.error { return "did not stop cleanly: \(error)" }
+            guard !program.hasDoneJob else { return nil }
+            return switch program.stopReason {
+            // Do not log this stop, because the failure that caused it was already logged.
+            case nil, .failed, .startTooSlow, .readyTooSlow: nil
+            case .shutdown, .bounceRequestedByWorker: "stopped"
+            case .parked: "stopped on request"
+            default: "stopped: \(event.reason ?? "")"
+            }
+        case .installed, .uninstalled, .starting, .started, .stopping, .resumed, .degraded, .recovered, .engine:
+            return nil
+        }
+    }
+}
+
+/// The words of the commands that `holdfast-agent` shares with other agents.
+enum StackCommandWording: CommandWording {
+    static let noun = "program"
+    static let listCommand = "status"
+
+    /// Hides the connection to the cluster while it works, because it is not one of the user's programs.
+    static func isListed(_ worker: WorkerList.Worker) -> Bool { worker.origin != "built in" || worker.state != "ready" }
+
+    /// Translates the keys, and the values that name a state or an event. A program's own `details` stay unchanged.
+    static func translate(_ json: JSONValue) -> JSONValue {
+        if let elements = json.array { return .array(elements.map(Self.translate)) }
+        guard let members = json.object else { return json }
+        var translated = JSONObject()
+        // The report has no label for the state of an input. The entry of that program has it.
+        let omitted = members["available"] == nil ? ["label"] : ["state"]
+        for member in members where !omitted.contains(member.key) {
+            translated[StackWording().term(member.key)] =
+                switch (member.key, member.value.string) {
+                case ("details", _): member.value
+                case ("state", let state?): members["label"] ?? .string(StackWording().term(state))
+                case ("event", let name?), ("kind", let name?): .string(StackWording().term(forEvent: name))
+                default: Self.translate(member.value)
+                }
+        }
+        return .object(translated)
+    }
+
+    static func text(ofParked program: WorkerProgress.Worker) -> String {
+        guard program.label == "failed" else { return "is stopped: use 'start \(program.name)'" }
+        return
+            "has failed: \(program.lastError ?? program.reason ?? "")\nfor all its output, use 'logs \(program.name)'"
+    }
+}

@@ -1,0 +1,100 @@
+import ArgumentParser
+import DependencyEngine
+import FoundationEssentials
+package import Glibc
+package import HoldfastAPIMessages
+package import HoldfastAgentCommands
+import HoldfastUtilities
+
+/// The socket that this command uses. It is chosen once, so that all calls reach the same agent.
+private let chosenSocket = Locked<(path: String, owner: uid_t?)?>(nil)
+
+/// The options with which a command finds the control socket of an agent on this host.
+package protocol AgentAddress: EngineAddress {
+    /// The value of `--socket`.
+    var socket: String? { get }
+    /// Whether a command without `--socket` is meant for the systemd service.
+    static var defaultsToService: Bool { get }
+
+    /// Returns the socket for a command without `--socket`.
+    ///
+    /// If the socket belongs to the agent of another user, `owner` is the id of that user. The caller must then check
+    /// that the agent really runs as this user.
+    static func findAgent() async throws -> (path: String, owner: uid_t?)
+}
+
+extension AgentAddress {
+    package static var waitsForOutcomes: Bool { true }
+    package static var sockets: AgentSockets { AgentSockets(program: Unit.program) }
+
+    package func call(_ method: String, _ parameters: [String: String]) async throws -> (
+        result: [UInt8], address: String?
+    ) {
+        let known = self.socket.map { (path: $0, owner: uid_t?.none) } ?? chosenSocket.withLock { $0 }
+        let socket = if let known { known } else { try await Self.findAgent() }
+        chosenSocket.withLock { $0 = socket }
+        return (try await callEngine(at: socket.path, owner: socket.owner, method, parameters), nil)
+    }
+
+    /// Calls `lock` at the start of an agent. The agent continues without a control socket if the default socket cannot
+    /// be created, for example in a read-only container. If the user has named a socket, the error is thrown.
+    package func lockIfPossible(_ lock: () async throws -> String) async throws {
+        do { _ = try await lock() } catch is ConfigurationError where self.socket == nil {}
+    }
+}
+
+/// Determines the socket of an `Agent`, for the agent itself and for its commands.
+struct SocketAddressOption<Program: Agent>: AgentAddress {
+    typealias Unit = UnitOption<Program>
+
+    @Option(
+        help: ArgumentHelp(
+            "The control socket. (default: that of the service, or one in a private directory)",
+            valueName: "path"
+        )
+    )
+    var socket: String?
+
+    static var defaultsToService: Bool { true }
+
+    static func findAgent() -> (path: String, owner: uid_t?) {
+        (Self.sockets.runningAgent() ?? Self.sockets.service, nil)
+    }
+
+    /// Locks the agent's control socket, so that no second agent can use it, and returns its path.
+    func lock() async throws -> String {
+        let (path, service) = (try Self.sockets.choosePath(self.socket).path, Self.sockets.service)
+        if self.socket == nil { try await AgentSockets.refuseSecondAgent(at: service, for: service) }
+        try await AgentSockets.lock(path)
+        return path
+    }
+}
+
+/// The options of an agent's command `logs`.
+package struct LogsOption<Address: AgentAddress>: JournalUnit {
+    package typealias Wording = Address.Unit.Wording
+
+    package static var program: String { Address.Unit.program }
+
+    @OptionGroup var journal: Address.Unit
+    @OptionGroup var address: Address
+
+    package init() {}
+
+    package var unit: String? { self.journal.unit }
+
+    package func recentLines(_ parameters: [String: String]) async throws -> RecentLines? {
+        guard self.unit == nil else { return nil }
+        // If the systemd service does not answer, return nil, so that the command reads the journal. The journal keeps
+        // the lines of a stopped service.
+        let isService = self.address.socket == nil && Address.defaultsToService
+        if isService, (try? await self.address.call(AgentMethod.health.rawValue, [:])) == nil { return nil }
+        var recent = try await JSONDecoder().decode(
+            RecentLines.self,
+            from: Data(self.address.call(AgentMethod.logs.rawValue, parameters).result)
+        )
+        // Do not limit the lines to the current unit, because the service may have run in other units before.
+        if isService { recent.unit = nil }
+        return recent
+    }
+}

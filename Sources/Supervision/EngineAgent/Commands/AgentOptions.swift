@@ -1,0 +1,129 @@
+package import ArgumentParser
+import CoreMetrics
+package import DependencyEngine
+import FoundationEssentials
+import Glibc
+package import HoldfastAgentCommands
+import HoldfastCAgent
+import HoldfastSettings
+package import HoldfastUtilities
+import Logging
+
+/// Makes a path absolute without resolving symbolic links. If the user has entered the working directory through a
+/// symbolic link, such as a link named `current`, the result still contains that link.
+package func absolutePath(_ path: String) -> String {
+    guard !path.hasPrefix("/") else { return path }
+    let real = FileManager.default.currentDirectoryPath
+    let given = ProcessInfo.processInfo.environment["PWD"].flatMap {
+        $0.hasPrefix("/") && realPath(of: $0) == real ? $0 : nil
+    }
+    let folder = given ?? real
+    return path == "." ? folder : "\(folder == "/" ? "" : folder)/\(path)"
+}
+
+/// Returns the directory that systemd has set for an agent in an environment variable, such as `RUNTIME_DIRECTORY`. Nil
+/// if this process has only inherited the variable from another service.
+package func serviceDirectory(_ variable: String, of agent: String) -> String? {
+    ProcessInfo.processInfo.environment[variable]?.split(separator: ":").map(String.init).first {
+        $0.contains("/\(agent)")
+    }
+}
+
+extension EngineConfiguration {
+    /// A copy for the engine whose end also ends this process.
+    package var forAgent: Self {
+        var configuration = self
+        configuration.endsContainer = holdfast_began_as_process_1()
+        return configuration
+    }
+}
+
+package struct ConfigOption<Unit: JournalUnit>: ParsableArguments, Sendable {
+    @Option(
+        name: .customLong("config"),
+        help: ArgumentHelp(
+            "The settings, a JSON file. (default: /etc/\(Unit.program).json if it exists)",
+            valueName: "file"
+        )
+    )
+    package var file: String?
+
+    package init() {}
+
+    package var path: String? { self.file ?? ["/etc/\(Unit.program).json"].first { access($0, F_OK) == 0 } }
+}
+
+package struct StateOption: ParsableArguments, Sendable {
+    @Option(
+        help: ArgumentHelp(
+            "Remember crashes, and what an operator has stopped, in this directory. (default: that of the service)",
+            valueName: "directory"
+        )
+    )
+    var state: String?
+
+    package init() {}
+
+    package func directory(of agent: String) -> String? { self.state ?? serviceDirectory("STATE_DIRECTORY", of: agent) }
+}
+
+package struct ListenOption: ParsableArguments, Sendable {
+    @Option(
+        name: .customLong("listen"),
+        help: ArgumentHelp(
+            "Serve /metrics, /health and an overview page, without a log-in. The default host is 127.0.0.1.",
+            valueName: "[host:]port"
+        ),
+        transform: { try HostAndPort(UInt16($0) == nil ? $0 : "127.0.0.1:\($0)") }
+    )
+    package var address: HostAndPort?
+
+    package init() {}
+}
+
+struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
+    @OptionGroup var config: ConfigOption<UnitOption<Program>>
+    @Option(
+        help: ArgumentHelp(
+            "Run the programs that the files in this directory declare. (default: \(Program.pluginDirectory ?? "none"))",
+            valueName: "directory"
+        )
+    )
+    var plugins: String?
+
+    var path: String? { self.config.path }
+
+    func makeEngine(
+        _ settings: LoadedSettings<Program.Settings>,
+        state: String? = nil,
+        logger: Logger,
+        metrics: (any MetricsFactory)? = nil
+    ) async throws -> ConfiguredEngine<Program.Settings> {
+        if let problem = Program.engineConfiguration.problem {
+            throw ConfigurationError("engineConfiguration: \(problem)")
+        }
+        return try await ConfiguredEngine(
+            Engine(configuration: Program.engineConfiguration.forAgent, logger: logger, metrics: metrics),
+            settings: settings,
+            stateDirectory: state,
+            linkedPlugins: Program.plugins,
+            pluginDirectory: self.plugins.map(absolutePath) ?? Program.pluginDirectory,
+            protectsDeclarations: false,
+            logger: logger
+        ) {
+            try Program.graph($0)
+        }
+    }
+}
+
+struct RunOptions<Program: Agent>: ParsableArguments, Sendable {
+    @OptionGroup var settings: SettingsOption<Program>
+    @OptionGroup var listen: ListenOption
+}
+
+struct UnitOption<Program: Agent>: JournalUnit {
+    static var program: String { Program.name }
+
+    @Option(help: "Show only this unit, such as \(Program.name).service.")
+    var unit: String?
+}

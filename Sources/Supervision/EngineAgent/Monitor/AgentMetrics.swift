@@ -1,0 +1,50 @@
+package import CoreMetrics
+import HoldfastPrometheus
+package import HoldfastUtilities
+package import Logging
+
+/// The metrics of an agent's process, and the HTTP server that shows them. Create this only once.
+package struct AgentMetrics: Sendable {
+    /// Descriptions of the metrics that the engine reports, by their labels.
+    package static let ofEngine = [
+        "engine_starts": "Starts of a worker.",
+        "engine_failures": "Failures of a worker.",
+        "engine_bounces": "Restarts of a worker without a failure.",
+        "engine_abandoned": "Instances of a worker that did not stop in time.",
+        "engine_state": "1 for the current state of a worker, 0 for its previous states.",
+        "engine_degraded": "1 while a worker reports that it is degraded, 0 afterwards.",
+        "engine_start_seconds": "The time that a worker's start function took.",
+        "engine_ready_seconds": "The time from calling a worker's start function until the worker was ready.",
+        "engine_stop_seconds": "The time from requesting a worker's stop until it had stopped.",
+    ]
+
+    let registry = MetricRegistry(prefix: "", builtIn: Self.ofEngine, seriesLimit: 200_000)
+    /// The factory for the engine. Nil if nothing reads the metrics.
+    package let factory: (any MetricsFactory)?
+    private let address: HostAndPort?
+
+    /// Bootstraps swift-metrics.
+    ///
+    /// - Parameters:
+    ///   - address: where `serve` listens, or nil for no server.
+    ///   - wrap: wraps or replaces the standard factory; see `Agent.metricsFactory(standard:)`.
+    package init(listen address: HostAndPort?, wrap: (any MetricsFactory) throws -> any MetricsFactory = { $0 }) throws
+    {
+        _ = self.registry.add { [process = ProcessMetrics()] in process.families }
+        let standard: any MetricsFactory = self.registry.factory
+        let factory = try wrap(standard)
+        MetricsSystem.bootstrap(factory)
+        self.factory = address != nil || type(of: factory) != type(of: standard) ? factory : nil
+        self.address = address
+    }
+
+    /// Serves the metrics, the health and the page of `agent`, if there is an address.
+    package func serve(_ agent: any Supervised, name: String, logger: Logger) async throws {
+        guard let address = self.address else { return }
+        let pages = MonitorPages(name: name, engine: agent.control.engine, metrics: self.registry) {
+            await agent.status($0)
+        }
+        pages.recordEvents()
+        try await Monitor(pages: pages, address: address, logger: logger).start()
+    }
+}

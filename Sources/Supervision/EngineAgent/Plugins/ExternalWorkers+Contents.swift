@@ -1,0 +1,120 @@
+import DependencyEngine
+import HoldfastAPIMessages
+import HoldfastStackFiles
+import HoldfastUtilities
+import ProcessWorkers
+
+extension ExternalWorkers {
+    /// The contents of one plugin file, as the agent has read them at its start or at a reload.
+    struct Version: Sendable {
+        let checksum: UInt64
+        var sharedObject: LinkedPlugin?
+        var programs: [ProgramEntry] = []
+        /// The manifolds of this plugin. Empty until `Contents.declare` is called.
+        var graph = Graph()
+        var needsRestart = false
+    }
+
+    /// The plugins that run after a start or a reload, by the names of their files.
+    struct Contents: Sendable {
+        /// The version of each plugin that was running before this reload.
+        var previous: [String: Version] = [:]
+        var versions: [String: Version] = [:]
+        var refused: [PluginReport.Refused] = []
+        var warnings: [String] = []
+        /// What the programs need but cannot find on this host. Only the command `check` shows this list.
+        var missingParts: [String] = []
+        /// All programs in the files, including rejected ones.
+        var programNames: [String] = []
+        /// The programs with the key `essential`, even if their file is rejected.
+        var declaredEssential: [String] = []
+
+        var graph: Graph { Self.graph(of: self.versions) }
+
+        var essentialWorkers: [String] {
+            let programs = self.versions.values.flatMap(\.programs)
+            // If a changed file is rejected, the previous version of its programs keeps running. For these programs,
+            // use the previous value of `essential`.
+            return Set(self.declaredEssential).subtracting(programs.map(\.name)).sorted()
+                + programs.filter(\.declaration.essential).map(\.name).sorted()
+        }
+
+        private static func graph(of versions: [String: Version]) -> Graph {
+            Graph(joining: versions.sorted { $0.key < $1.key }.map(\.value.graph))
+        }
+
+        mutating func reject(_ name: String, _ error: any Error) {
+            self.versions[name] = self.previous[name]
+            self.refused.append(.init(name: name, reason: error.readableText))
+            self.refused.sort { $0.name < $1.name }
+        }
+
+        /// Declares the workers, and rejects the plugins that conflict with the agent's `own` workers or with each
+        /// other.
+        mutating func declare(
+            beside own: Graph,
+            in engine: Engine,
+            graph: (LinkedPlugin, _ origin: String) throws -> Graph
+        ) async throws {
+            for (name, version) in self.versions {
+                guard let plugin = version.sharedObject else { continue }
+                do { self.versions[name]?.graph = try graph(plugin, name) } catch {
+                    // If a version of the plugin already runs, make the whole reload fail. Rejecting only this plugin
+                    // would leave its old workers running with the new settings.
+                    guard self.previous[name] == nil else { throw error }
+                    self.reject(name, PluginRejection(plugin: name, reason: .entryFailed(error.readableText)))
+                }
+            }
+            // Declare the external programs last, because they can depend on the workers of Swift plugins (`.so`
+            // files).
+            let set = ProgramSet(
+                self.versions.values.flatMap(\.programs),
+                otherWorkers: own.names + self.graph.names + self.programNames,
+                hasCluster: own.names.contains(Resource<any ProgramLeases>.programLeases.name)
+            )
+            for (name, version) in self.versions where version.sharedObject == nil {
+                do {
+                    for entry in version.programs where entry.declaration.manual || entry.declaration.endsStack {
+                        throw entry.error(
+                            entry.declaration.manual ? .manual : .endsStack,
+                            "has no effect in a plugin: remove it"
+                        )
+                    }
+                    self.versions[name]?.graph = Graph(try version.programs.map { try set.manifold(for: $0) }).ofPlugin(
+                        name
+                    )
+                } catch { self.reject(name, error) }
+            }
+            self.missingParts = set.missingParts
+            await self.rejectConflicts { versions in
+                await engine.runner.problem(reloading: own.adding { Self.graph(of: versions) })
+            }
+        }
+
+        /// Throws an error with one line for each problem, if a file was rejected.
+        func requireAll() throws(ConfigurationError) {
+            if !self.refused.isEmpty { throw ConfigurationError(self.refused.map(\.reason).joined(separator: "\n")) }
+        }
+
+        /// Accepts as many new or changed plugins as possible, and rejects the rest. `problem` checks a set of plugins,
+        /// and returns an error if they conflict.
+        private mutating func rejectConflicts(_ problem: ([String: Version]) async -> EngineError?) async {
+            guard await problem(self.versions) != nil else { return }
+            var accepted = self.previous.filter { self.versions[$0.key] != nil }
+            var remaining = self.versions
+            var errors: [String: EngineError] = [:]
+            // Accepting one plugin can resolve the conflict of another, so repeat until a pass accepts no further
+            // plugin.
+            var previousCount = 0
+            while exchange(&previousCount, with: remaining.count) != remaining.count {
+                for (name, version) in remaining.sorted(by: { $0.key < $1.key }) {
+                    errors[name] = await problem(accepted.merging([name: version]) { $1 })
+                    if errors[name] == nil { accepted[name] = remaining.removeValue(forKey: name) }
+                }
+            }
+            for (name, error) in errors {
+                self.reject(name, PluginRejection(plugin: name, reason: .notInstalled(error)))
+            }
+        }
+    }
+}

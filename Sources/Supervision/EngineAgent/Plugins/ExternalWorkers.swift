@@ -1,0 +1,186 @@
+package import DependencyEngine
+import FoundationEssentials
+import Glibc
+import HoldfastAPIMessages
+import HoldfastCCrash
+import HoldfastCommandLineSupport
+import HoldfastSettings
+import HoldfastStackFiles
+import HoldfastUtilities
+import Logging
+
+/// Loads the Swift code of plugins from `.so` files. Only `holdfastd` can do that, because it exports the symbols that
+/// plugins link against.
+package protocol SharedObjectLoader: Sendable {
+    /// Returns the main type of a plugin. Throws a `PluginRejection` if another version of the plugin is already
+    /// loaded.
+    func load(_ file: PluginFile, faults: FaultHistory?) throws -> any EnginePlugin.Type
+}
+
+/// Reads the plugins of a directory: external programs (see `ProgramFiles`), and shared objects (`NAME.so`) if it has a
+/// loader.
+///
+/// A reload calls `read`, `Contents.declare` and `commit`, in this order and from one task. The properties are
+/// thread-safe.
+package struct ExternalWorkers: Sendable {
+    private let directory: PluginDirectory
+    /// Whether to reject program files that other users can change, even if the agent does not run as root.
+    private let protectsDeclarations: Bool
+    private let faults: FaultHistory?
+    private let logger: Logger
+    private let loader: (any SharedObjectLoader)?
+    /// Nil until the first call of `commit`.
+    private let installed = Locked<Contents?>(nil)
+
+    init(
+        directory: String,
+        protectsDeclarations: Bool,
+        loader: (any SharedObjectLoader)?,
+        faults: FaultHistory?,
+        logger: Logger
+    ) {
+        holdfast_attribute_crashes(nil)
+        self.directory = PluginDirectory(
+            path: directory.hasPrefix("/") ? directory : "\(FileManager.default.currentDirectoryPath)/\(directory)"
+        )
+        self.protectsDeclarations = protectsDeclarations
+        (self.loader, self.faults, self.logger) = (loader, faults, logger)
+    }
+
+    private var current: Contents { self.installed.withLock { $0 } ?? Contents() }
+
+    /// The problem and the remedy for each plugin that was rejected at the start or the latest reload.
+    package var rejections: [String] { self.current.refused.map(\.reason.asOneLine) }
+
+    var warnings: [String] { self.current.warnings + self.current.missingParts }
+
+    /// Throws an error with all `rejections`, if there are any.
+    package func requireAll() throws(ConfigurationError) {
+        try self.current.requireAll()
+    }
+
+    var report: PluginReport {
+        let current = self.current
+        var report = PluginReport(directory: self.directory.path)
+        report.loaded = current.versions.sorted { $0.key < $1.key }.map { name, version in
+            var loaded = PluginReport.Loaded(
+                name: name,
+                manifolds: version.graph.names,
+                checksum: String(version.checksum, radix: 16)
+            )
+            loaded.needsRestart = version.needsRestart
+            return loaded
+        }
+        report.refused = current.refused
+        return report
+    }
+
+    /// The programs with the key `essential`, including rejected ones.
+    package var essentialWorkers: [String] { self.current.essentialWorkers }
+
+    /// Reads all files, and decodes the settings of the shared objects. If a changed file is rejected, its previous
+    /// version stays.
+    ///
+    /// Throws if the directory cannot be used at the start, or if the settings of a running plugin have become invalid.
+    func read<Settings>(addingTo settings: inout LoadedSettings<Settings>) throws -> Contents {
+        var contents = Contents(previous: self.current.versions)
+        do { try self.readFiles(into: &contents) } catch {
+            guard self.installed.withLock({ $0 != nil }) else { throw error }
+            contents.versions = contents.previous
+            contents.reject(self.directory.path, error)
+        }
+        for (name, version) in contents.versions.sorted(by: { $0.key < $1.key }) {
+            guard let plugin = version.sharedObject else { continue }
+            do { try settings.addPlugin(plugin.name, plugin.type) } catch {
+                guard contents.previous[name] == nil else { throw error }
+                contents.reject(name, ConfigurationError("plugin \(name) cannot be used: \(error.readableText)"))
+            }
+        }
+        for name in settings.unknownPlugins where !contents.refused.contains(where: { $0.name == "\(name).so" }) {
+            contents.warnings.append("the configuration contains settings for a plugin that does not exist: \(name)")
+        }
+        return contents
+    }
+
+    private func readFiles(into contents: inout Contents) throws {
+        // Decide whether to reject program files that other users can change. For `.so` files, this check always
+        // applies.
+        let isProtected = self.protectsDeclarations || geteuid() == 0
+        let directory = try self.directory.resolved(isProtected: isProtected)
+        let names = try directory.list(suffixes: [".so", ProgramFiles.stackName])
+        for name in names {
+            do {
+                if name.hasSuffix(".so") {
+                    contents.versions[name] = try self.sharedObject(
+                        PluginFile(name, in: directory),
+                        replacing: contents.previous[name]
+                    )
+                    continue
+                }
+                let file = try PluginFile(
+                    name,
+                    in: directory,
+                    largest: ProgramFiles.largestSize,
+                    isProtected: isProtected
+                )
+                let outline = ProgramFiles.outline(file.bytes)
+                contents.programNames += outline.map(\.name)
+                contents.declaredEssential += outline.filter(\.isEssential).map(\.name)
+                let programs = try ProgramFiles.read(file.bytes, path: file.path, directory: self.directory.path)
+                contents.warnings += ProgramFiles.likelyMistakes(in: programs)
+                contents.versions[name] = Version(checksum: file.checksum, programs: programs)
+            } catch { contents.reject(name, error) }
+        }
+        contents.warnings += ProgramFiles.warnings(
+            aboutIgnored: (try? directory.list(suffixes: [".yaml", ".yml"])) ?? []
+        )
+    }
+
+    /// Records and logs that the engine now runs these plugins.
+    func commit(_ contents: Contents) {
+        self.installed.withLock { $0 = contents }
+        for warning in contents.warnings { self.logger.warning("\(warning)") }
+        for refused in contents.refused {
+            self.logger.error(
+                "\(refused.reason.asOneLine)",
+                metadata: ["event": "plugin-rejected", "plugin": "\(refused.name)"]
+            )
+        }
+        for name in Set(contents.versions.keys).union(contents.previous.keys).sorted()
+        where contents.versions[name]?.checksum != contents.previous[name]?.checksum {
+            let change = contents.versions[name].map { "loaded, with \($0.graph.names.abbreviated())" } ?? "removed"
+            self.logger.notice("plugin \(name) was \(change)")
+        }
+    }
+
+    /// Loads a shared object. If a version of it is already loaded, returns that version, because Swift code cannot be
+    /// unloaded.
+    private func sharedObject(_ file: PluginFile, replacing old: Version?) throws -> Version {
+        guard let loader = self.loader else {
+            throw ConfigurationError(
+                "\(file.path): only holdfastd loads shared objects, so remove the file, and list its plugin in Agent.plugins"
+            )
+        }
+        if var old, old.checksum == file.checksum {
+            old.needsRestart = false
+            return old
+        }
+        do {
+            let plugin = LinkedPlugin(
+                String(file.name.dropLast(".so".count)),
+                try loader.load(file, faults: self.faults)
+            )
+            return Version(checksum: file.checksum, sharedObject: plugin)
+        } catch let error as PluginRejection where error.reason == .needsRestart {
+            guard var old else { throw error }
+            self.logger.warning("\(error.readableText)")
+            old.needsRestart = true
+            return old
+        }
+    }
+}
+
+extension String {
+    /// Joins the lines of this text with semicolons, so that a list of problems fits into one log line or status.
+    var asOneLine: String { self.replacing("\n", with: "; ") }
+}

@@ -1,0 +1,233 @@
+package import DependencyEngine
+import DependencyEngineTools
+import FoundationEssentials
+package import HoldfastAPIMessages
+import HoldfastJSON
+import HoldfastProcesses
+
+/// Executes the `engine` commands inside the agent. Thread-safe.
+package struct EngineControl: Sendable {
+    /// The error of a command.
+    package struct Failure: Error, Hashable {
+        /// `not found`, `not valid`, `forbidden`, `not implemented` or `try again`. Empty for all other errors.
+        package var code: String
+        /// The problem and its remedy.
+        package var message: String
+    }
+
+    /// The engine that receives the commands.
+    package let engine: Engine
+    /// Whether `engine fail` is allowed, for tests and drills.
+    package var faultInjection = false
+    /// Remembers parked workers and crashes across restarts. Nil if the agent has no directory for its state.
+    package var faults: FaultHistory?
+    /// The plugins, if the agent has a directory for them.
+    package var plugins: ExternalWorkers?
+    /// The workers that only observe other workers. They have so many inputs that they would clutter the output of
+    /// `engine graph`. So that command shows them only if they fail, or if the user asks for them.
+    package var observers: Set<String> = []
+    /// Whether `engine bounce` also starts a worker that an operator has parked. If false, the command is rejected for
+    /// such a worker. It is false in a controller (`holdfastd`).
+    package var bounceStartsParkedWorker = false
+    /// Lists the files that declare workers, if the agent reads them itself and not as `plugins`.
+    package var declarationFiles: (@Sendable () -> PluginReport)?
+    let wording: any AgentWording
+
+    /// Creates the control for an engine.
+    package init(_ engine: Engine) {
+        // Only an agent passes a wording to its engine, so this is always an `AgentWording`.
+        self.engine = engine
+        self.wording = engine.runner.wording as? any AgentWording ?? StandardWording()
+    }
+
+    /// Runs `Report`, `Plugins`, `Why`, `Impact`, `Graph`, `Timeline`, `Fail`, `Bounce`, `Park`, `Resume` or `Signal`.
+    /// The parameters and the result are JSON objects.
+    package func call(_ method: String, parameters: [UInt8]) async throws(Failure) -> [UInt8] {
+        do {
+            guard let method = EngineMethod(rawValue: method) else {
+                throw Failure(
+                    code: "not implemented",
+                    message: "no such request - method Engine(1).\(method) is not implemented"
+                )
+            }
+            guard let request: EngineRequest = try? JSONValue.parse(parameters).decoded() else {
+                throw Failure.notValid("parameters must be an object with strings")
+            }
+            return Array(try await Terms.$wording.withValue(self.wording) { try await self.execute(method, request) })
+        } catch let error as Failure {
+            throw error
+        } catch let error as EngineError where error.code == .unknownManifold {
+            throw await self.failure(forUnknown: error.manifolds[0])
+        } catch let error as EngineError {
+            throw Failure(code: "try again", message: self.wording.text(of: error))
+        } catch {
+            throw Failure(code: "", message: "\(error)")
+        }
+    }
+
+    /// Returns whether one worker runs here and is ready.
+    func status(of name: String) async throws(Failure) -> AgentStatus {
+        guard let health = try? await self.engine.runner.health(of: name) else {
+            throw await self.failure(forUnknown: name)
+        }
+        return AgentStatus(healthy: health.isServing, text: health.text, name: name)
+    }
+
+    private func failure(forUnknown name: String) async -> Failure {
+        let installed = await self.engine.report().manifolds.filter { $0.state != .unknown }
+        let similar =
+            EngineMachine.mostSimilar(
+                to: name,
+                in: installed.map(\.name) + Set(installed.compactMap(\.prefix)).sorted()
+            )
+        let suggestion = similar.map { "did you mean \($0)?" }
+        let (noun, command) = (self.wording.term("worker"), self.wording.listCommand)
+        return Failure(
+            code: "not found",
+            message: "there is no \(noun) \(name): \(suggestion ?? "the command '\(command)' lists all \(noun)s")"
+        )
+    }
+
+    private func execute(_ method: EngineMethod, _ request: EngineRequest) async throws -> Data {
+        var name: String {
+            get throws(Failure) {
+                if let name = request.name, !name.isEmpty { return name }
+                throw .notValid("\"name\" must be the name of a worker")
+            }
+        }
+        let encoder = JSONEncoder()
+        switch method {
+        case .report: return try encoder.encode(await self.engine.detailedReport(within: .seconds(1)))
+        case .plugins: return try encoder.encode(self.declarationFiles?() ?? self.plugins?.report ?? PluginReport())
+        case .why:
+            let explanation = try await self.engine.runner.labelled(self.engine.why(name))
+            let crash = self.faults?.lastCrash(of: explanation).map { "\n\($0)" } ?? ""
+            return try encoder.encode(
+                Why(explanation: explanation, text: await self.engine.runner.text(of: explanation) + crash)
+            )
+        case .impact:
+            let impact = try await self.engine.impact(name)
+            return try encoder.encode(ImpactAnswer(impact: impact, text: impact.text))
+        case .timeline:
+            let window = try Self.window(request.window ?? "start")
+            let timeline = await self.engine.timeline()
+            switch request.format ?? "json" {
+            case "json": return try encoder.encode(TimelineAnswer(timeline: timeline, text: timeline.text(window)))
+            case "svg": return try encoder.encode(EngineText(text: timeline.svg(window), format: "svg"))
+            default: throw Failure.notValid("\"format\" must be \"json\" or \"svg\"")
+            }
+        case .graph:
+            guard let format = GraphFormat(rawValue: request.format ?? "mermaid") else {
+                throw Failure.notValid("\"format\" must be \"dot\", \"mermaid\" or \"svg\"")
+            }
+            var report = await self.engine.runner.labelledReport()
+            let focus = request.focus
+            if request.workers != "all", !self.observers.contains(focus ?? "") {
+                report = report.hidingHealthy(self.observers)
+            }
+            if request.nested == "folded" { report = report.foldingPrefixes(except: focus) }
+            if let focus { report = try report.focusing(on: focus) }
+            if request.edges == "reduced" { report = report.withoutImpliedEdges() }
+            return try encoder.encode(EngineText(text: report.graph(format), format: format.rawValue))
+        case .fail:
+            guard self.faultInjection else {
+                throw Failure(
+                    code: "forbidden",
+                    message: "fault injection is off in this agent"
+                )
+            }
+            let why = try await self.engine.why(name)
+            let isPrefix = try await self.engine.runner.names(matching: name) != [name]
+            guard [.starting, .started, .ready].contains(why.state) || isPrefix && why.state == .waiting else {
+                throw Failure(
+                    code: "try again",
+                    message: "\(why.name) cannot fail while it does not run: \(why.reason)"
+                )
+            }
+            try await self.engine.fail(name, InjectedFault())
+        case .bounce:
+            if let why = try? await self.engine.why(name), why.state == .parked {
+                if self.bounceStartsParkedWorker { return try await self.execute(.resume, request) }
+                throw Failure.notValid("\(why.name) is parked (\(why.reason)): use the command 'engine resume'")
+            }
+            try await self.engine.bounce(name)
+        case .signal:
+            guard let number = signalNumber(named: request.signal?.uppercased() ?? "") else {
+                throw Failure.notValid("cannot send this signal: use a name such as HUP or SIGUSR1")
+            }
+            guard try await self.engine.runner.signalSenders(of: name).map({ $0(number) }).contains(true) else {
+                throw Failure(
+                    code: "not found",
+                    message: try "\(name) has no process now: the command '\(self.wording.listCommand)' shows its state"
+                )
+            }
+        case .park:
+            try await self.engine.park(name)
+            guard try await self.save(.park, name) else { throw Failure.notSaved }
+        case .resume:
+            // Save the change before resuming the worker, because the worker may crash the process as soon as it runs.
+            let isSaved = try await self.save(.resume, name)
+            try await self.engine.resume(name)
+            guard isSaved else { throw Failure.notSaved }
+        }
+        return Data("{}".utf8)
+    }
+
+    /// Saves that an operator has parked or resumed a worker, so that this still applies after the agent restarts.
+    /// Returns false if writing to the disk fails.
+    private func save(_ request: OperatorRequest, _ name: String) async throws -> Bool {
+        let names = try await self.engine.runner.savedParks(changedBy: request, name: name)
+        guard let faults = self.faults, !names.isEmpty else { return true }
+        return await Task(executorPreference: Engine.threads) {
+            faults.update { record in
+                for name in names { if request == .park { record.park(name, at: Date()) } else { record.resume(name) } }
+            }
+        }.value
+    }
+
+    private struct Why: Encodable {
+        var explanation: Explanation
+        var text: String
+    }
+
+    private struct ImpactAnswer: Encodable {
+        var impact: Impact
+        var text: String
+    }
+
+    private struct TimelineAnswer: Encodable {
+        var timeline: Timeline
+        var text: String
+    }
+
+    private static func window(_ text: String) throws(Failure) -> Timeline.Window {
+        switch text {
+        case "start": return .start
+        case "last": return .bounce
+        case "whole": return .whole
+        default:
+            guard text.hasSuffix("ms"), let length = Int64(text.dropLast(2)), length > 0 else {
+                throw .notValid(
+                    "\"window\" must be \"start\", \"last\", \"whole\" or milliseconds such as \"30000ms\""
+                )
+            }
+            return .last(.milliseconds(length))
+        }
+    }
+}
+
+extension EngineControl.Failure {
+    fileprivate static let notSaved = Self(
+        code: "",
+        message: "the change applies now, but cannot be saved for the next start: see the agent's log"
+    )
+
+    fileprivate static func notValid(_ message: String) -> Self {
+        Self(code: "not valid", message: message)
+    }
+}
+
+/// The error with which `engine fail` stops a worker.
+private struct InjectedFault: Error, CustomStringConvertible {
+    var description: String { "failed on request (fault injection)" }
+}

@@ -1,0 +1,102 @@
+import ArgumentParser
+import FoundationEssentials
+import HoldfastCommandLineSupport
+import HoldfastUtilities
+
+/// The option of the command `unit` that passes settings as systemd credentials.
+package struct CredentialOptions: ParsableArguments {
+    @Option(
+        name: .customLong("credential"),
+        help: ArgumentHelp(
+            "Read a setting from a file that only root can read. Repeat for each.",
+            valueName: "key=file"
+        ),
+        transform: { argument in
+            guard let match = argument.wholeMatch(of: /([\w.\-]+)=(.+)/) else {
+                throw ValidationError("write KEY=FILE")
+            }
+            return "\(match.1):\(URL(filePath: String(match.2)).absoluteURL.path.replacing("%", with: "%%"))"
+        }
+    )
+    var entries: [String] = []
+
+    package init() {}
+}
+
+/// The options of the command `unit`, which prints a systemd unit for an agent.
+package struct UnitOptions: ParsableArguments {
+    @Option(
+        help: "An existing user for the service. Use root if programs have their own users. (default: a temporary one)"
+    )
+    var user: String?
+
+    @Flag(help: "Leave out the sandbox, so that programs can do everything that their user may. Requires --user.")
+    var noSandbox = false
+
+    @Flag(help: "Print a unit for 'systemctl --user', which has no sandbox.")
+    var userUnit = false
+
+    package init() {}
+
+    package var hasTemporaryUser: Bool { self.user == nil && !self.userUnit }
+
+    package func validate() throws {
+        if self.userUnit, self.user != nil { throw ValidationError("use either --user or --user-unit") }
+        if self.noSandbox, !self.userUnit, self.user == nil { throw ValidationError("--no-sandbox requires --user") }
+    }
+
+    private var sandbox: ServiceUnit.Sandbox {
+        if self.noSandbox || self.userUnit { return .off }
+        return ["root", "0"].contains(self.user) ? .keepingPrivileges : .full
+    }
+
+    /// - Parameter paths: the agent's options that name a file or a directory, with their values.
+    package func print(
+        agent: String,
+        paths: [(option: String, path: String?)],
+        listen: ListenOption,
+        credentials: CredentialOptions
+    ) throws {
+        let program = try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")
+        let config = paths.flatMap { option, path in
+            path.map { [option, URL(filePath: $0).absoluteURL.path] } ?? []
+        }
+        let listen = listen.address.map { ["--listen", "\($0)"] } ?? []
+        for path in [program] + config
+        where self.sandbox != .off && ["/home/", "/root/", "/tmp/", "/var/tmp/"].contains(where: path.hasPrefix) {
+            Terminal.printError(
+                "warning: the service cannot read \(path): install the program in /usr/local/bin, and the settings in /etc"
+            )
+        }
+        // Omit `User=root`, which is the default anyway. If a unit has both that line and a filter for system calls,
+        // systemd 257 removes the capability CAP_SETUID, which the agent needs to start programs as other users.
+        var settings =
+            self.userUnit || self.sandbox == .keepingPrivileges
+            ? [] : [self.user.map { "User=\($0)" } ?? "DynamicUser=yes"]
+        settings += credentials.entries.map { "LoadCredential=\($0)" }
+        settings += [
+            "SyslogIdentifier=\(agent)", "WorkingDirectory=%S/\(agent)",
+            "RuntimeDirectory=\(agent)",
+            "RuntimeDirectoryMode=0700", "StateDirectory=\(agent)",
+        ]
+        var unit = ServiceUnit(
+            heading: ["Description=\(agent)"],
+            runCommand: Self.commandLine([program, "run"] + config + listen),
+            checkCommand: Self.commandLine([program, "check"] + config),
+            settings: settings,
+            sandbox: self.sandbox
+        )
+        if self.userUnit { unit.target = "default.target" }
+        Terminal.write(unit.text)
+    }
+
+    /// Quotes arguments as systemd.service(5) describes.
+    private static func commandLine(_ arguments: [String]) -> String {
+        arguments.map { argument in
+            let escaped = argument.map {
+                ["\\": "\\\\", "\"": "\\\"", "%": "%%", "$": "$$", "\n": "\\n"][$0] ?? String($0)
+            }.joined()
+            return escaped.contains { $0.isWhitespace || $0 == "'" } ? "\"\(escaped)\"" : escaped
+        }.joined(separator: " ")
+    }
+}

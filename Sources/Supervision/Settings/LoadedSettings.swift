@@ -1,0 +1,215 @@
+package import DependencyEngine
+import FoundationEssentials
+import HoldfastCommandLineSupport
+import HoldfastJSON
+package import HoldfastUtilities
+package import Logging
+
+/// The effective settings of an agent, with the source of each value. These include `log-level` and `plugins`, which
+/// every agent has.
+package struct LoadedSettings<Settings: AgentSettings>: Sendable {
+    package private(set) var value: Settings
+    package private(set) var logLevel: Logger.Level
+    /// The undecoded settings of each plugin, from the key `plugins` of the settings file.
+    private var givenPlugins = JSONObject()
+    /// The plugins whose settings have been decoded.
+    private var pluginTypes: [String: any EnginePlugin.Type] = [:]
+    private var byKey: [SettingKey: DecodedSetting]
+    private let sources: SettingsSources
+
+    /// Reads and checks the settings file at `path`, if there is one, and the environment variables and systemd
+    /// credentials for the agent with this name.
+    package init(agent: String, path: String?, environment: [String: String] = initialEnvironment)
+        throws(ConfigurationError)
+    {
+        do { try self.init(SettingsSources(agent: agent, path: path, environment: environment)) } catch {
+            throw ConfigurationError(KnownSecrets.hide(in: "\(path ?? "the settings"): \(error.readableText)"))
+        }
+    }
+
+    init(_ sources: SettingsSources, keeping kept: [SettingKey: DecodedSetting] = [:]) throws {
+        var decoder = SettingsDecoder(sources)
+        decoder.kept = kept
+        self.sources = sources
+        self.logLevel = try decoder.part("log-level", given: sources.file["log-level"], default: Logger.Level.info)
+            .decode(Logger.Level.self)
+        decoder.results.settings[[]]?.parts.insert("plugins")
+        self.value = try decoder.decode(Settings.self)
+        self.byKey = decoder.results.settings.merging(kept) { $1 }
+        // Treat the key `plugins` as the settings of plugins, unless the agent's own settings type has a key with this
+        // name.
+        if self.byKey[["plugins"]] == nil {
+            guard let plugins = (sources.file["plugins"] ?? [:]).object, plugins.allSatisfy({ $0.value.object != nil })
+            else {
+                throw ConfigurationError("\"plugins\" must be an object that contains an object for each plugin")
+            }
+            self.givenPlugins = plugins
+        }
+        try self.checkListedKeys()
+    }
+
+    /// Decodes the settings of a plugin, which then follow the same rules as the agent's own.
+    package mutating func addPlugin(_ name: String, _ type: any EnginePlugin.Type) throws {
+        try self.addPlugin(name, type, keeping: [:])
+    }
+
+    private mutating func addPlugin<Plugin: EnginePlugin>(
+        _ name: String,
+        _ type: Plugin.Type,
+        keeping kept: [SettingKey: DecodedSetting]
+    )
+        throws(ConfigurationError)
+    {
+        guard self.pluginTypes[name] == nil else {
+            throw ConfigurationError("two plugins are called \(name): remove one of them")
+        }
+        var (decoder, new) = (SettingsDecoder(self.sources), self)
+        decoder.kept = kept
+        do {
+            _ = try decoder.part("plugins", given: [:]).part(name, given: self.givenPlugins[name] ?? [:]).decode(
+                Plugin.Settings.self
+            )
+            new.byKey.merge(decoder.results.settings.filter { $0.key.count > 1 }) { kept, _ in kept }
+            try new.checkListedKeys()
+        } catch {
+            throw ConfigurationError(KnownSecrets.hide(in: "\(self.path ?? "the settings"): \(error.readableText)"))
+        }
+        new.pluginTypes[name] = type
+        self = new
+    }
+
+    /// Returns the graph of workers of a plugin that was added with `addPlugin`. The running workers later read their
+    /// current settings from `latest`.
+    package func graph<Plugin: EnginePlugin>(
+        of type: Plugin.Type,
+        named name: String,
+        origin: String,
+        latest: Locked<Self>
+    )
+        throws -> Graph
+    {
+        let read = { @Sendable (all: Self) in all.byKey[["plugins", name]]?.value as? Plugin.Settings }
+        let graph = try attributingCrashes(to: origin) {
+            Result {
+                try Setting.declare(
+                    read(self) ?? .init(),
+                    latest: { read(latest.withLock { $0 }) },
+                    graph: Plugin.graph
+                )
+            }
+        }.get()
+        return graph.ofPlugin(origin)
+    }
+
+    /// The names under `plugins` that belong to no plugin.
+    package var unknownPlugins: [String] {
+        self.givenPlugins.map(\.key).filter { self.pluginTypes[$0] == nil }.sorted()
+    }
+
+    private func checkListedKeys() throws {
+        if let key = self.restartKeys.first(where: self.isInList) {
+            throw ConfigurationError(
+                "restartKeys cannot contain \"\(key.dotted)\", because elements can move: name the whole list"
+            )
+        }
+        for key in self.restartKeys + self.liveKeys
+        where self.byKey[key] == nil && self.byKey[Array(key.dropLast())]?.parts.isEmpty == false {
+            throw ConfigurationError(
+                "restartKeys or liveKeys contains the unknown key \"\(key.dotted)\": correct the program"
+            )
+        }
+    }
+
+    package var path: String? { self.sources.path }
+    package var restartKeys: [SettingKey] { self.listedKeys { $0.restartKeys } }
+    package var liveKeys: [SettingKey] { self.listedKeys { $0.liveKeys } + [["log-level"]] }
+
+    private func listedKeys(_ list: (any AgentSettings.Type) -> [String]) -> [SettingKey] {
+        self.byKey.flatMap { key, setting -> [SettingKey] in
+            guard let section = setting.value as? any AgentSettings else { return [] }
+            return list(type(of: section)).map { key + $0.split(separator: ".").map(String.init) }
+        }
+    }
+
+    /// Returns the keys whose values differ from those in `old`. If only a member of a list, dictionary or section has
+    /// changed, returns the key of that member. The container's own key is returned only if members were added or
+    /// removed.
+    package func keysChanged(since old: Self) -> [SettingKey] {
+        self.byKey.filter { key, new in
+            guard let old = old.byKey[key], new.parts.isEmpty || new.parts != old.parts else { return false }
+            guard let value = new.value as? any Equatable, let previous = old.value else {
+                return (new.value == nil) != (old.value == nil)
+            }
+            return !areEqual(value, previous)
+        }.keys.sorted { $0.dotted < $1.dotted }
+    }
+
+    /// Whether a reload that changed the setting `key` has affected any worker. A manifold records only the values of
+    /// the settings that it uses, and not their keys, so this method searches `changes` for the value.
+    package func isReflected(_ key: SettingKey, in changes: GraphChanges, since old: Self) -> Bool {
+        guard let setting = self.byKey[key] else { return false }
+        let isDeclared = (0...key.count).contains { length in
+            let value = self.byKey[Array(key.prefix(length))]?.value as Any
+            // Usually only a value that is new for its worker counts. If the setting is inside a list, an unchanged
+            // value counts too, because a list element can move to another index while its worker stays the same.
+            return changes.settings.contains { ($0.isNew || self.isInList(key)) && areEqual($0.value, value) }
+        }
+        // Some settings, such as Booleans, only switch workers on or off, and are not an input of any worker. For such
+        // a setting, any added or removed worker counts as an effect.
+        let isSwitch =
+            setting.value is Bool || setting.value == nil || old.byKey[key]?.value == nil
+            || setting.parts != old.byKey[key]?.parts
+        let values = [setting.value, old.byKey[key]?.value].compactMap { $0.map { "\($0)" } }.filter { !$0.isEmpty }
+        return isDeclared
+            || (changes.added + changes.removed).contains { name in isSwitch || values.contains { name.contains($0) } }
+    }
+
+    private func isInList(_ key: SettingKey) -> Bool {
+        key.indices.contains { self.byKey[Array(key.prefix($0))]?.value is [Any] }
+    }
+
+    /// Returns these settings with the old values of some keys. Throws if that combination is not valid.
+    package func keeping(_ keys: [SettingKey], of old: Self) throws -> Self {
+        guard !keys.isEmpty else { return self }
+        let kept = old.byKey.filter { keys.contains(where: $0.key.starts) }
+        var new = try Self(self.sources, keeping: kept)
+        for (name, type) in self.pluginTypes { try new.addPlugin(name, type, keeping: kept) }
+        return new
+    }
+
+    /// The names of the environment variables through which a child process could find a secret.
+    package var secretVariables: [String] {
+        // The agent does not know which settings of a rejected plugin are secret, so it treats all environment
+        // variables for plugins as secret.
+        self.sources.variables.keys.filter { $0.hasPrefix("PLUGINS_") }.map { self.sources.prefix + $0 }
+            + self.byKey.filter { $1.value is Secret }.keys.flatMap { key in
+                (1...key.count).flatMap { self.sources.variables(revealing: Array(key.prefix($0))) }
+            }
+    }
+
+    /// A warning for each environment variable that begins with the agent's prefix but has no effect.
+    package var warnings: [String] {
+        let used = Set(self.byKey.keys.map(\.variableName))
+        return self.sources.variables.keys.sorted().filter { !used.contains($0) }.map {
+            "the variable \(self.sources.prefix)\($0) matches no setting: 'check --show' lists the settings"
+        }
+    }
+
+    /// Each key with its value and its source. Secrets and the values of credentials are hidden.
+    package var table: [(key: String, value: String, source: String)] {
+        self.byKey.filter { $1.parts.isEmpty }.map { key, setting in
+            var text = setting.value.map(Self.describe) ?? "null"
+            if case .credential = setting.source { text = KnownSecrets.placeholder }
+            return (key: key.dotted, value: KnownSecrets.hide(in: text), source: "\(setting.source)")
+        }.sorted { $0.key < $1.key }
+    }
+
+    private static func describe(_ value: Any) -> String {
+        switch value {
+        case let duration as Duration: DurationArgument(milliseconds: Int64(duration.inMilliseconds)).text
+        case let text as String: JSONValue.string(text).description
+        case let choice as any RawRepresentable: "\(choice.rawValue)"
+        default: "\(value)"
+        }
+    }
+}

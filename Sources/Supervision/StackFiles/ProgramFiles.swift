@@ -1,0 +1,131 @@
+package import DependencyEngine
+import HoldfastCommandLineSupport
+import HoldfastJSON
+package import HoldfastSettings
+
+/// The declaration of a program, and where it is written.
+package struct ProgramEntry: Sendable {
+    package var declaration = ProgramDeclaration()
+    package let name: String
+    package let path: String
+    /// The line number of each key in the YAML file.
+    var lines: [SettingKey: Int] = [:]
+
+    /// Returns `FILE:LINE` for a key of this program. If the file lacks the key, uses the line of the nearest key that
+    /// encloses it.
+    package func site(of key: SettingKey = []) -> String {
+        let line = (0...key.count).reversed().lazy.compactMap { self.lines[[self.name] + key.prefix($0)] }.first
+        return self.path + (line.map { ":\($0)" } ?? "")
+    }
+
+    package func error(_ key: ProgramDeclaration.CodingKeys, _ problem: String) -> ConfigurationError {
+        ConfigurationError("\(self.site(of: [key.rawValue])): \(self.name): \"\(key.rawValue)\" \(problem)")
+    }
+}
+
+/// Reads the files that declare programs. It checks only their content, and nothing else on the machine.
+package enum ProgramFiles {
+    package static let stackName = "holdfast.yaml"
+    package static let largestSize = 256 << 10
+    private static let mostPrograms = 256
+
+    /// Warns about the files among `names` that seem to declare programs, but do not end with `stackName`.
+    package static func warnings(aboutIgnored names: [String]) -> [String] {
+        names.filter { $0.contains("holdfast") && !$0.hasSuffix(Self.stackName) }.map {
+            "ignoring \($0): to run its programs, let its name end with \(Self.stackName)"
+        }
+    }
+
+    /// Returns the names of a file's programs and whether each one is essential, even if other keys are invalid.
+    package static func outline(_ bytes: [UInt8]) -> [(name: String, isEssential: Bool)] {
+        guard let root = (try? YAMLDocument(bytes))?.root else { return [] }
+        let members = root.object?.map { ($0.key, $0.value) }
+        return (members ?? []).filter { !$0.0.hasPrefix("x-") }.map { name, keys in
+            let essential = try? decodeUntyped([String: Bool].self, from: ["essential": keys["essential"] ?? false])
+            return (name, essential?["essential"] == true)
+        }
+    }
+
+    /// Throws an error with one line for each program or key that is not valid.
+    ///
+    /// - Parameter directory: the base of relative paths. Its symbolic links are not resolved here, so that each start
+    ///   of a program follows their current targets.
+    package static func read(_ bytes: [UInt8], path: String, directory: String) throws -> [ProgramEntry] {
+        let document: YAMLDocument
+        do { document = try YAMLDocument(bytes) } catch {
+            throw ConfigurationError("\(path):\(error.line): \(error.text)")
+        }
+        guard let members = document.root.isNull ? JSONObject() : document.root.object else {
+            throw ConfigurationError(
+                "\(path):1: write the name of each program with a colon and a space, as in 'web: ./server'"
+            )
+        }
+        // Skip keys that begin with `x-`. As in Compose files, they only hold YAML anchors for reuse.
+        let programs = members.filter { !$0.key.hasPrefix("x-") }
+        guard programs.count <= Self.mostPrograms else {
+            throw ConfigurationError("\(path): it has more than \(Self.mostPrograms) programs: remove some")
+        }
+        var (entries, problems) = ([ProgramEntry](), [String]())
+        for member in programs {
+            let entry = ProgramEntry(name: member.key, path: path, lines: document.lines)
+            do { entries.append(try Self.decode(entry, from: member.value, in: directory)) } catch {
+                problems.append(error.description)
+            }
+        }
+        guard problems.isEmpty else { throw ConfigurationError(problems.joined(separator: "\n")) }
+        return entries
+    }
+
+    /// Warnings about valid declarations that other supervisors would treat differently.
+    package static func likelyMistakes(in programs: [ProgramEntry]) -> [String] {
+        programs.flatMap { entry in
+            var mistakes = entry.declaration.environment.filter { $1.contains("$\($0)") || $1.contains("${") }.keys
+                .sorted().map {
+                    entry.error(
+                        .environment,
+                        "does not expand the variable in \($0): set it in the line of \"command\""
+                    )
+                }
+            if entry.name == "release", !entry.declaration.job {
+                mistakes.append(
+                    entry.error(.job, "is not set, so the command repeats: write 'release: {command: ..., job: true}'")
+                )
+            }
+            return mistakes.map(\.description)
+        }
+    }
+
+    private static func decode(_ entry: ProgramEntry, from value: JSONValue, in directory: String)
+        throws(ConfigurationError) -> ProgramEntry
+    {
+        var entry = entry
+        func message(_ problem: String, at key: SettingKey) -> String {
+            "\(entry.site(of: key)): \(entry.name): \(problem)"
+        }
+        guard !ForeignKeys.isSection(entry.name, value) else {
+            throw ConfigurationError(
+                message("remove this line, and declare each program at the top of the file", at: [])
+            )
+        }
+        var short = JSONObject()
+        short["command"] = value
+        let keys = value.object ?? short
+        var wrongKeys = keys.map(\.key).compactMap { key in
+            (RemovedNames.problem(with: key) ?? ForeignKeys.problem(with: key)).map { message($0, at: [key]) }
+        }
+        if keys["environment"]?.array != nil {
+            let problem = #""environment" must not be a list: write each variable with a colon, as in {PORT: 8000}"#
+            wrongKeys.append(message(problem, at: ["environment"]))
+        }
+        guard wrongKeys.isEmpty else { throw ConfigurationError(wrongKeys.joined(separator: "\n")) }
+        do {
+            entry.declaration = try decodeUntyped(ProgramDeclaration.self, from: keys)
+        } catch {
+            throw ConfigurationError(message("\(error)", at: (error as? SettingsError)?.key ?? []))
+        }
+        if !entry.declaration.directory.hasPrefix("/") {
+            entry.declaration.directory = "\(directory)/\(entry.declaration.directory)"
+        }
+        return entry
+    }
+}

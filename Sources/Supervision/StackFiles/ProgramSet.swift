@@ -1,0 +1,137 @@
+package import DependencyEngine
+import HoldfastUtilities
+
+/// The programs of all files. Checks the rules that involve several of them, and creates their manifolds.
+package struct ProgramSet {
+    private let entries: [ProgramEntry]
+    private let programs: [String: ProgramDeclaration]
+    /// The names that a program may need: those of all programs, and of the agent's other workers.
+    private let workers: Set<String>
+    private let hasCluster: Bool
+
+    /// - Parameter hasCluster: whether the agent has a manifold that provides `ProgramLeases`.
+    package init(_ entries: [ProgramEntry], otherWorkers: [String] = [], hasCluster: Bool) {
+        self.entries = entries
+        self.programs = Dictionary(entries.map { ($0.name, $0.declaration) }) { first, _ in first }
+        self.workers = Set(self.programs.keys).union(otherWorkers)
+        self.hasCluster = hasCluster
+    }
+
+    /// What the programs need but cannot find on this host.
+    package var missingParts: [String] {
+        self.entries.compactMap { entry in
+            entry.declaration.missingPart(hasCluster: self.hasCluster).map { "\(entry.site()): \(entry.name): \($0)" }
+        }.sorted()
+    }
+
+    /// Everything that must be ready before these programs can start.
+    package func inputs(of names: [String], includingAfter: Bool = true) -> Set<String> {
+        var (found, work) = (Set<String>(), names)
+        while let name = work.popLast() {
+            let direct = self.programs[name].map { includingAfter ? $0.needs + $0.after : $0.needs } ?? []
+            work += direct.filter { found.insert($0).inserted }
+        }
+        return found
+    }
+
+    /// Checks a program as its file declares it, and returns the manifold for `entry`, which the caller may have
+    /// adapted.
+    ///
+    /// - Parameter onExit: receives the exit status of a program with `ends-stack`.
+    package func manifold(for entry: ProgramEntry, onExit: @escaping @Sendable (Int32) -> Void = { _ in })
+        throws(ConfigurationError) -> Manifold
+    {
+        try self.check(self.entries.first { $0.name == entry.name && $0.path == entry.path } ?? entry)
+        var manifold = entry.declaration.manifold(entry.name, hasCluster: self.hasCluster, endStack: onExit)
+        (manifold.site, manifold.isFromFile) = (entry.site(), true)
+        return manifold
+    }
+
+    private func check(_ entry: ProgramEntry) throws(ConfigurationError) {
+        let program = entry.declaration
+        for name in program.needs + program.after {
+            let key: ProgramDeclaration.CodingKeys = program.needs.contains(name) ? .needs : .after
+            guard self.workers.contains(name) else {
+                let noun = self.workers.count == self.programs.count ? "program" : "worker"
+                throw entry.error(
+                    key,
+                    "contains the unknown \(noun) \(name): declare it, or correct the name. There are only \(self.workers.sorted().abbreviated(to: 40))"
+                )
+            }
+            if self.inputs(of: [name]).contains(entry.name) {
+                throw entry.error(
+                    key,
+                    "contains \(name), which itself waits for \(entry.name): remove one step of this cycle"
+                )
+            }
+            if !program.manual, self.programs[name]?.manual == true {
+                throw entry.error(
+                    key,
+                    "contains \(name), which starts only on request: make both programs manual, or neither"
+                )
+            }
+        }
+        try self.checkOwnLease(entry)
+        try self.checkCoveringLeases(entry)
+    }
+}
+
+// MARK: Leases
+
+/// Each program claims its lease on its own. These checks reject the files whose leases need not end up on one host.
+extension ProgramSet {
+    /// The programs whose leases cover a program, including that program itself. A job releases its lease before its
+    /// dependents start, so that lease does not count.
+    private func holders(covering name: String) -> Set<String> {
+        self.inputs(of: [name], includingAfter: false).union([name]).filter {
+            self.programs[$0]?.lease != nil && self.programs[$0]?.job == false
+        }
+    }
+
+    private func lease(of name: String) -> String { self.programs[name]?.lease ?? "" }
+
+    /// Rejects a program that names the lease of another program, because both could never hold it at once.
+    private func checkOwnLease(_ entry: ProgramEntry) throws(ConfigurationError) {
+        guard let lease = entry.declaration.lease else { return }
+        let others = self.programs.filter { $0.key != entry.name && $0.value.lease == lease && !$0.value.job }
+        if let holder = self.inputs(of: [entry.name]).intersection(others.keys).min() {
+            throw entry.error(
+                .lease,
+                "is already held by \(holder), for which \(entry.name) waits: remove the key, because the lease covers each program that \"needs\" \(holder)"
+            )
+        }
+        func alwaysCompetes(_ program: ProgramDeclaration) -> Bool { !program.manual && program.slots == 1 }
+        // Report a job, or else only one of the two programs. A program may wait for a job with the same lease.
+        let rivals = others.filter {
+            (entry.declaration.job || $0.key < entry.name) && alwaysCompetes($0.value)
+                && !self.inputs(of: [$0.key]).contains(entry.name)
+        }
+        guard alwaysCompetes(entry.declaration), let rival = rivals.keys.min() else { return }
+        throw entry.error(
+            .lease,
+            "is also the lease of \(rival), so the two programs would never run together: remove the key, and list \(rival) in \"needs\", or use another lease"
+        )
+    }
+
+    private func checkCoveringLeases(_ entry: ProgramEntry) throws(ConfigurationError) {
+        let own = self.holders(covering: entry.name)
+        for name in entry.declaration.after {
+            guard let holder = self.holders(covering: name).subtracting(own).min() else { continue }
+            throw entry.error(
+                .after,
+                "contains \(name), which runs only with the lease \(self.lease(of: holder)), but \(entry.name) would keep running without that lease: list \(name) in \"needs\" instead"
+            )
+        }
+        // If the leases lie on one chain of `needs`, each holder is covered by the previous one.
+        let chain = own.map { (name: $0, holders: self.holders(covering: $0)) }.sorted {
+            ($0.holders.count, $0.name) < ($1.holders.count, $1.name)
+        }
+        guard let (first, second) = zip(chain, chain.dropFirst()).first(where: { !$1.holders.contains($0.name) }) else {
+            return
+        }
+        throw entry.error(
+            .needs,
+            "puts \(entry.name) under the leases \(self.lease(of: first.name)) and \(self.lease(of: second.name)), which can end up on different hosts: list \(first.name) in the \"needs\" of \(second.name)"
+        )
+    }
+}

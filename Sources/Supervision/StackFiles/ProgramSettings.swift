@@ -1,0 +1,89 @@
+import DependencyEngine
+import FoundationEssentials
+
+// The types for those keys of a program's declaration that accept more than one form of value.
+
+/// A line for the shell, or a program with its arguments.
+enum CommandSetting: Codable, Equatable, Sendable {
+    case line(String)
+    case words([String])
+
+    init(from decoder: any Decoder) throws {
+        if let line = try? String(from: decoder) {
+            self = .line(line)
+        } else if let words = try? [String](from: decoder) {
+            self = .words(words)
+        } else {
+            throw SettingProblem("must be a line for the shell, or a list of texts")
+        }
+    }
+
+    func encode(to encoder: any Encoder) throws {
+        switch self {
+        case .line(let line): try line.encode(to: encoder)
+        case .words(let words): try words.encode(to: encoder)
+        }
+    }
+
+    var isEmpty: Bool {
+        switch self {
+        case .line(let line): line.allSatisfy(\.isWhitespace)
+        case .words(let words): words.isEmpty
+        }
+    }
+}
+
+/// The priority with which a program competes for its lease: one number, or a number for each host name. The second
+/// form lets all hosts use the same file.
+enum PrioritySetting: Codable, Equatable, Sendable {
+    case number(Int)
+    case byHost([String: Int])
+
+    init(from decoder: any Decoder) throws {
+        if let number = try? Int(from: decoder) {
+            self = .number(number)
+        } else if let hosts = try? [String: Int](from: decoder), hosts.values.allSatisfy({ $0 >= 0 }) {
+            self = .byHost(hosts)
+        } else {
+            throw SettingProblem("must be a number from 0 to 100, or such numbers by host name, as in {web1: 10}")
+        }
+    }
+
+    func encode(to encoder: any Encoder) throws {
+        switch self {
+        case .number(let number): try number.encode(to: encoder)
+        case .byHost(let hosts): try hosts.encode(to: encoder)
+        }
+    }
+
+    var highest: Int {
+        switch self {
+        case .number(let number): number
+        case .byHost(let hosts): hosts.values.max() ?? 0
+        }
+    }
+
+    var onThisHost: Int {
+        guard case .byHost(let hosts) = self else { return self.highest }
+        let name = ProcessInfo.processInfo.hostName
+        return hosts[name] ?? hosts[String(name.prefix { $0 != "." })] ?? 0
+    }
+}
+
+/// A text in which `$HOSTNAME` stands for the name of the host, so that all hosts can use the same file.
+struct HostText: Codable, Equatable, Sendable {
+    private static var variable: Regex<Substring> { /\$HOSTNAME(?![A-Za-z0-9_])|\$\{HOSTNAME\}/ }
+
+    private let text: String
+
+    init(from decoder: any Decoder) throws {
+        self.text = try String(from: decoder)
+        guard !self.text.replacing(Self.variable, with: "").contains("$") else {
+            throw SettingProblem("may contain only the variable $HOSTNAME: remove every other $")
+        }
+    }
+
+    func encode(to encoder: any Encoder) throws { try self.text.encode(to: encoder) }
+
+    var onThisHost: String { self.text.replacing(Self.variable, with: ProcessInfo.processInfo.hostName) }
+}

@@ -1,0 +1,29 @@
+/// The settings with which a program claims its lease. They come either from the options of `holdfast lease run`, or
+/// from the program's entry in the configuration of `holdfast-agent`.
+package struct ServiceLease: Sendable {
+    package static let defaultDuration = Duration.seconds(30)
+    package static let durations = Duration.seconds(2)...Duration.seconds(86_400)
+
+    package var duration: Duration
+    /// The name under which the service holds the lease. Nil means the default name.
+    package var holder: String?
+    /// A text that others can read while the service holds the lease.
+    package var value: String?
+    package var priority = 0
+    package var requestsHandover = false
+    package var slots = 1
+    package var grace: Duration?
+
+    package init(
+        duration: Duration,
+        holder: String?,
+        value: String?,
+        priority: Int,
+        requestsHandover: Bool,
+        slots: Int,
+        grace: Duration?
+    ) {
+        (self.duration, self.holder, self.value, self.priority) = (duration, holder, value, priority)
+        (self.requestsHandover, self.slots, self.grace) = (requestsHandover, slots, grace)
+    }
+}

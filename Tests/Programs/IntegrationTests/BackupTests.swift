@@ -1,0 +1,144 @@
+import Foundation
+import HoldfastClient
+import HoldfastClusterIdentity
+import HoldfastTestSupport
+import Testing
+
+@Suite struct BackupTests {
+    /// Functions for a controller in the folder `main`, which has a secret. The cluster of the `Shell` is not used.
+    private func functions() throws -> String {
+        """
+        addresses=\(try TestCluster.newAddresses())
+        export HOLDFAST_CONFIG=$PWD/main/client.json
+        umask 077
+        holdfastd secret create --directory main $addresses
+        echo '{"controllers": ["'$addresses'"], "address": "'${addresses%,*}'", "listen": "'${addresses%,*}'",
+            "peer-listen": "'${addresses#*,}'", "cluster-secret": "main/secret.json", "data-directory": "main/data"}' >main.json
+        trap 'kill $controller' EXIT
+        start() { holdfastd run --config main.json 2>main/log & controller=$!; await holdfastd health --config main.json; }
+        stop() { kill $controller; wait $controller; }
+        restore() { stop; rm -r main/data; HOLDFASTD_RESTORE_FROM=$PWD/$1 start; }
+        show_secret() { holdfastd secret show --config main.json; }
+        renew() { show_secret >renewed; mv renewed main/secret.json; }
+        works() { HOLDFAST_CONFIG=$1 holdfast account list; }
+        is_revoked() { await "works $1 2>&1 | grep -q 'login as'"; }
+
+        """
+    }
+
+    @Test("a restore keeps the revocations of the backup or the secret, whichever is newer")
+    func revokedAdministrators() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                self.functions() + """
+                    start
+                    holdfast account add bob --role admin --save bob.json
+                    await 'show_secret | grep user-bob'
+                    renew
+                    holdfast backup earlier
+                    cp main/client.json old.json
+                    holdfast account remove bob 2>&1 | grep 'secret show'
+                    holdfast account rotate admin --save main/client.json 2>&1 | grep 'secret show'
+                    holdfast backup later
+                    await 'grep user-admin main/data/accounts.json'
+                    show_secret >later.json
+                    stop; start
+                    grep 'warning.*other administrators' main/log
+
+                    restore later
+                    works main/client.json; is_revoked old.json; is_revoked bob.json
+
+                    mv later.json main/secret.json
+                    restore earlier
+                    works main/client.json; is_revoked old.json; is_revoked bob.json
+                    await 'test -e main/data/accounts.json'
+                    stop; start
+                    fails 1 grep 'other administrators' main/log
+                    """
+            )
+        }
+    }
+
+    @Test("a token that was revoked after one restore stays revoked at the restore of a later backup")
+    func revokedBetweenRestores() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                self.functions() + """
+                    start
+                    renew
+                    holdfast backup earlier
+                    for name in a b c; do holdfast account add $name --role user --save $name.json; done
+                    holdfast backup later
+
+                    restore earlier
+                    cp main/client.json old.json
+                    holdfast account rotate admin --save main/client.json
+                    await 'grep user-admin main/data/accounts.json'
+                    renew
+
+                    restore later
+                    works main/client.json; is_revoked old.json
+                    """
+            )
+        }
+    }
+
+    @Test("a controller restores the backup of a cluster whose tokens were ahead of the clock")
+    func largeTokens() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                self.functions() + """
+                    token() { holdfast lease claim $1 --format json | grep -o '"token":[0-9]*' | cut -d : -f 2; }
+                    rm -r main
+                    holdfastd bootstrap --directory main --tokens-above 4000000000000000 --controller 1=$addresses
+                    mv main/1/data main
+                    renew
+                    start
+                    holdfast backup backup
+                    last=$(token a)
+                    for lease in b c; do
+                        restore backup
+                        next=$(token $lease)
+                        [ $next -gt $last ]
+                        last=$next
+                    done
+                    """
+            )
+        }
+    }
+
+    @Test("the guide's test of a backup shows its leases, and leaves the running cluster alone")
+    func practice() async throws {
+        try await Shell.with { shell in
+            let commands = try shell.codeBlock("Test a backup", in: "cluster/backups")
+                .replacing("127.0.0.1:18070", with: TestCluster.newAddresses())
+            try await shell.expect(
+                """
+                holdfast lease claim db --holder before-the-backup --for 1h >/dev/null
+                holdfast backup FILE
+                \(commands)
+                holdfast status
+                """
+            )
+            #expect(shell.text("output").contains(/db +before-the-backup/))
+        }
+    }
+
+    @Test("account list shows until when an old token is valid, and only an administrator needs a new secret")
+    func oldTokens() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                holdfast account add app --role user --save app.json
+                holdfast account rotate app --keep-old-for 1h --save app.json 2>errors
+                [ ! -s errors ]
+                left=$(($(date +%s -d "$(holdfast account list | awk '/user-app/ { print $4 }')") - $(date +%s)))
+                [[ $left -gt 3000 && $left -le 3600 ]]
+                holdfast account list --format json | grep old-token-remaining-ms
+                holdfast account rotate app
+                holdfast account list --format json | fails 1 grep old-token
+                """
+            )
+        }
+    }
+}
