@@ -10,6 +10,7 @@ import logging
 import socket
 from collections import Counter
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 from math import inf
 from typing import Any
 
@@ -27,6 +28,7 @@ from ._errors import (
     TryAgainError,
     UnavailableError,
 )
+from ._silence import Budget, SilenceDetector
 from ._threads import original
 
 JSON = dict[str, Any]
@@ -38,6 +40,8 @@ CONNECT_DELAY = 0.25
 REPLACEMENT_TIME = 1.0
 # A controller gets at least this time to answer a ping.
 PING_TIMEOUT = 1.5
+# The methods that wait for an event.
+POLLS = ("Wait", "Watch")
 
 
 class Resolver(AbstractResolver):
@@ -75,6 +79,16 @@ class Resolver(AbstractResolver):
         pass
 
 
+@dataclass(slots=True)
+class Call:
+    request: JSON
+    timeout: float
+    response: asyncio.Future[JSON | None]
+    is_urgent: bool
+    """Whether a program waits for the call. If the controller is silent, the call is then also sent to another one."""
+    is_repeated: bool = False
+
+
 class Connection:
     """A connection to one controller. `ready` completes after the log-in, with None or an error."""
 
@@ -84,8 +98,12 @@ class Connection:
         configuration: Configuration,
         resolver: Resolver,
         on_last_id: Callable[["Connection", int], None],
+        on_silence: Callable[["Connection"], None],
     ) -> None:
-        self.address, self._on_last_id = address, on_last_id
+        self.address, self._on_last_id, self._on_silence = address, on_last_id, on_silence
+        self._detector = SilenceDetector(0)
+        self._detector_timer: asyncio.TimerHandle | None = None
+        self._detector_deadline = inf
         # When the controller last delivered the result of an operation.
         self.last_success = 0.0
         self._last_response = self._round_trip = 0.0
@@ -93,7 +111,7 @@ class Connection:
         self.is_usable = True
         self.ready: asyncio.Future[HoldfastError | None] = asyncio.Future()
         self._ids = itertools.count(1)
-        self._calls: dict[int, tuple[str, asyncio.Future[JSON | None]]] = {}
+        self._calls: dict[int, Call] = {}
         self._global_time = (0, now())
         self._task = spawn(self._run(configuration, resolver))
 
@@ -111,29 +129,87 @@ class Connection:
         has_wrong_limit = item.get("not-after-ms", 0) > self.global_time(60)
         return TryAgainError(message) if has_wrong_limit else RequestError(message)
 
-    async def call(self, method: str, parameters: JSON, timeout: float, facade: str = "Lease") -> JSON:
+    async def call(
+        self, method: str, parameters: JSON, timeout: float, facade: str = "Lease", may_wait: bool = False
+    ) -> JSON:
         """Calls a method of the API. After a plain `UnavailableError`, the outcome is unknown."""
         if not self.is_usable:
             raise TryAgainError(f"the connection to {self.address} has ended")
-        id, future = next(self._ids), asyncio.Future[JSON | None]()
-        self._calls[id] = (method, future)
-        request = {"request-id": id, "type": facade, "version": 1, "request": method}
         limit = {"timeout-ms": round(timeout * 1000)} if facade == "Lease" else {}
+        request = {"type": facade, "version": 1, "request": method, "params": parameters | limit}
+        is_urgent = facade == "Lease" and method not in POLLS and not may_wait
+        call = Call(request, timeout, asyncio.Future(), is_urgent)
+        message = await self._send(call)
+        if message is None:
+            raise UnavailableError(f"{self.address} has not answered")
+        if not call.is_repeated:
+            return self._response(message, RequestError)
+        # The other controller may still apply what this response rejects.
+        if "error" in message:
+            raise UnavailableError(message["error"])
+        response = self._response(message, RequestError)
+        return response | {"results": list(map(_allow_for_other_attempt, response.get("results", [])))}
+
+    @property
+    def is_silent(self) -> bool:
+        return self._detector.is_silent
+
+    async def _send(self, call: Call) -> JSON | None:
+        """Returns the response, or None if there is none in time."""
+        id = next(self._ids)
+        self._calls[id] = call
+        if call.is_urgent:
+            self._detector.call_began(now())
+            self._set_detector_timer()
         try:
-            async with asyncio.timeout(timeout + 1):
-                await self._socket.send_json(request | {"params": parameters | limit})
-                message = await future
+            async with asyncio.timeout(call.timeout + 1):
+                await self._socket.send_json({"request-id": id} | call.request)
+                return await call.response
         except (OSError, aiohttp.ClientError) as error:
-            message = None
             # A controller that still answers other calls is only busy.
             if not isinstance(error, TimeoutError) or self._last_response < now() - 1:
                 self.stop_using()
+            return None
         finally:
+            self._end_urgency(call)
             del self._calls[id]
             self._close_if_unused()
-        if message is None:
-            raise UnavailableError(f"{self.address} has not answered")
-        return self._response(message, RequestError)
+
+    def _end_urgency(self, call: Call) -> None:
+        if call.is_urgent:
+            call.is_urgent = False
+            self._detector.call_ended()
+
+    def _set_detector_timer(self) -> None:
+        """Sets the timer, unless it is already set for an earlier time."""
+        if (deadline := self._detector.deadline) < self._detector_deadline:
+            if self._detector_timer:
+                self._detector_timer.cancel()
+            self._detector_deadline = deadline
+            self._detector_timer = asyncio.get_running_loop().call_later(deadline - now(), self._check_detector)
+
+    def _check_detector(self) -> None:
+        self._detector_deadline = inf
+        if not self.is_usable:
+            return
+        match self._detector.check(now()):
+            case "ping":
+                spawn(self.responds(PING_TIMEOUT))
+            case "report-silence":
+                self._on_silence(self)
+        self._set_detector_timer()
+
+    def repeat_calls(self, other: "Connection", budget: Budget) -> None:
+        """If the controller is silent, also sends the urgent calls through `other`. The first response counts."""
+        for call in self._calls.values():
+            if self.is_silent and call.is_urgent and not call.response.done() and budget.spend(now()):
+                call.is_repeated = True
+                spawn(other._repeat(call))
+
+    async def _repeat(self, call: Call) -> None:
+        message = await self._send(Call(call.request, call.timeout, asyncio.Future(), is_urgent=True))
+        if message and not call.response.done():
+            call.response.set_result(message)
 
     async def call_for_item(self, method: str, item: JSON, timeout: float) -> JSON:
         response = await self.call(method, {"leases": [item]}, timeout)
@@ -162,15 +238,16 @@ class Connection:
         ping = spawn(self.call("Ping", {}, 30, facade="Pinger"))
         if (await asyncio.wait([ping], timeout=max(timeout, self._round_trip * 2)))[0]:
             self._round_trip = now() - start
+            self._detector.measured(self._round_trip)
         return self._last_response >= start
 
     def stop_using(self) -> None:
         """Ends all waits. Closes the connection after the other calls, because late answers still count."""
         if self.is_usable:
             self.is_usable = False
-            for method, future in self._calls.values():
-                if method in ("Wait", "Watch") and not future.done():
-                    future.set_result(None)
+            for call in self._calls.values():
+                if call.request["request"] in (*POLLS, "Ping") and not call.response.done():
+                    call.response.set_result(None)
             self._close_if_unused()
 
     def _close_if_unused(self) -> None:
@@ -201,8 +278,11 @@ class Connection:
                 while True:
                     message = await self._socket.receive_json()
                     self._last_response = now()
-                    if (call := self._calls.get(message["request-id"])) and not call[1].done():
-                        call[1].set_result(message)
+                    if (call := self._calls.get(message["request-id"])) and not call.response.done():
+                        self._end_urgency(call)
+                        call.response.set_result(message)
+                    self._detector.responded(self._last_response)
+                    self._set_detector_timer()
             except Exception as error:
                 log(logging.DEBUG, "the connection to %s has ended: %r", self.address, error)
                 if isinstance(error, aiohttp.ClientConnectorCertificateError):
@@ -213,9 +293,12 @@ class Connection:
                     self.ready.set_result(UnavailableError(str(error) or f"{self.address} has not answered"))
             finally:
                 self.is_usable = False
-                for _, future in self._calls.values():
-                    if not future.done():
-                        future.set_result(None)
+                # The timer refers to this object, which would keep the large buffers of TLS in memory.
+                if self._detector_timer:
+                    self._detector_timer.cancel()
+                for call in self._calls.values():
+                    if not call.response.done():
+                        call.response.set_result(None)
 
     async def _log_in(self, configuration: Configuration) -> None:
         login = {"auth-tag": configuration.account, "credentials": configuration.token}
@@ -225,6 +308,16 @@ class Connection:
         )
         self._response(await self._socket.receive_json(), LoginError)
         self._round_trip = now() - start
+        self._detector = SilenceDetector(self._round_trip)
+
+
+def _allow_for_other_attempt(result: JSON) -> JSON:
+    """Turns a rejection into an unknown outcome, unless its reason shows that it comes from the Raft log."""
+    if "error" in result or result.get("reason") == "invalid":
+        return {"outcome": "unknown", "message": result.get("error", result)["message"]}
+    if result.get("outcome") in ("never", "refused") and result.get("reason") not in ("not-held", "revoking"):
+        return result | {"outcome": "unknown"}
+    return result
 
 
 class Controllers:
@@ -235,6 +328,8 @@ class Controllers:
         self.current: Connection | None = None
         self._connecting: asyncio.Task[None] | None = None
         self._connecting_since = 0.0
+        # Whether silence is the only reason to connect. Calls then continue, and a response ends the attempt.
+        self._is_only_silent = False
         # When the client may warn again, for each kind of error. So a rejected log-in does not hide a later outage.
         self._next_warnings: dict[type[HoldfastError], float] = {}
         self._resolver: Resolver | None = None
@@ -248,9 +343,11 @@ class Controllers:
         # The limit for which the next ping is planned.
         self._planned_limit = inf
         self._pinging: asyncio.Task[None] | None = None
+        # How many connections and repeated calls silent controllers may cause.
+        self._searches, self._repeats = Budget(4, interval=2), Budget(20, interval=1)
 
     async def connection(self) -> Connection:
-        if self._connecting and not self._connecting.done():
+        if self._connecting and not self._connecting.done() and not self._is_only_silent:
             await asyncio.wait([self._connecting], timeout=self._connecting_since + REPLACEMENT_TIME - now())
         while not (self.current and self.current.is_usable):
             connecting = self._start_connecting()
@@ -262,6 +359,10 @@ class Controllers:
         """Connects to the next controller. Keeps the old connection if that fails."""
         if connection is self.current and (is_urgent or now() > self._connecting_since + REPLACEMENT_TIME):
             self._start_connecting()
+
+    def _found_silence(self, connection: Connection) -> None:
+        if connection is self.current and self._searches.spend(now()):
+            self._start_connecting(is_only_silent=True)
 
     @contextlib.contextmanager
     def limiting_silence(self, limit: float) -> Iterator[None]:
@@ -293,9 +394,10 @@ class Controllers:
         if self.current:
             self.current.stop_using()
 
-    def _start_connecting(self) -> asyncio.Task[None]:
+    def _start_connecting(self, is_only_silent: bool = False) -> asyncio.Task[None]:
         if not self._connecting or self._connecting.done():
-            self._connecting, self._connecting_since = spawn(self._connect()), now()
+            self._connecting, self._connecting_since, self._is_only_silent = spawn(self._connect()), now(), True
+        self._is_only_silent &= is_only_silent
         return self._connecting
 
     async def _connect(self) -> None:
@@ -308,6 +410,9 @@ class Controllers:
         elif self.current and self.current.address in self._members:
             # Otherwise, the client may be behind a load balancer, and unable to reach the members directly.
             addresses = self._members
+        if self._is_only_silent and self.current and self.current.address in self._members:
+            if not (addresses := [each for each in addresses if each != self.current.address]):
+                return
         # Look up all names now, because DNS may be down when another controller is needed.
         for host, _, port in (address.lower().rpartition(":") for address in addresses):
             self._resolver.look_up(host.strip("[]"), int(port))
@@ -322,16 +427,18 @@ class Controllers:
                 is_rejected = any(isinstance(each, LoginError) for each in errors)
                 if len(attempts) + len(errors) < count or (len(attempts) < count and not is_rejected and now() < limit):
                     self._turn = self._next_turn(addresses, [each.address for each in attempts])
-                    attempts.append(
-                        Connection(addresses[self._turn], self.configuration, self._resolver, self._found_last_id)
-                    )
+                    callbacks = self._found_last_id, self._found_silence
+                    attempts.append(Connection(addresses[self._turn], self.configuration, self._resolver, *callbacks))
                 await asyncio.wait(
                     [each.ready for each in attempts], timeout=CONNECT_DELAY, return_when=asyncio.FIRST_COMPLETED
                 )
+                if self._is_only_silent and self.current and not self.current.is_silent:
+                    return
                 for attempt in [each for each in attempts if each.ready.done()]:
                     attempts.remove(attempt)
                     if not (error := attempt.ready.result()):
                         if self.current:
+                            self.current.repeat_calls(attempt, self._repeats)
                             self.current.stop_using()
                         self.current, self._turn = attempt, addresses.index(attempt.address)
                         self._has_failed = False

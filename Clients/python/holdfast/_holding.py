@@ -127,8 +127,8 @@ class Holding:
         self.effective_claims = 0
         # The attempt with a direct claim that the cluster may still apply, or 0.
         self.unresolved_claim = 0
-        # Whether an answer has reported a grant, and no revoke has been answered since.
-        self.has_unrevoked_grant = False
+        # Whether a lease was granted or a resolve has failed since the last answer to a revoke.
+        self.needs_early_revoke = False
         # Revokes up to this attempt may have been applied before a direct claim.
         self.last_early_revoke = 0
         # Whether the cluster has confirmed that this client neither holds the lease nor will get it.
@@ -219,8 +219,8 @@ class Holding:
                 interval, timeout = self.terms.attempt_interval, self.terms.attempt_interval * 4
             case _ if not self.unresolved_claim:
                 request = "revoke"
-            case _ if self.has_unrevoked_grant:
-                # After a grant, revoke first, because an overloaded cluster may refuse to resolve.
+            case _ if self.needs_early_revoke:
+                # An overloaded cluster may refuse to resolve, and the lease would then stay held.
                 request, self.last_early_revoke = "revoke", self.attempts
             case _:
                 request = "resolve"
@@ -246,9 +246,9 @@ class Holding:
         if (attempt.request, outcome) in [("claim", "held"), ("claim", "refused"), ("candidate", "refused")]:
             self.effective_claims -= 1
         elif attempt.request == "revoke" and outcome not in ("refused", "unknown"):
-            self.has_unrevoked_grant = False
-        elif outcome == "granted":
-            self.has_unrevoked_grant = True
+            self.needs_early_revoke = False
+        elif outcome == "granted" or (attempt.request == "resolve" and outcome in ("refused", "unknown")):
+            self.needs_early_revoke = True
         is_answered = attempt.number == self.unresolved_claim and outcome != "unknown"
         if is_answered or (self.unresolved_claim and (attempt.request, outcome) == ("resolve", "not-held")):
             self.unresolved_claim = 0

@@ -206,7 +206,8 @@ class Runner:
             asyncio.get_running_loop().call_soon(self.handle, Answer(attempt, "not-held"))
             return
         item, complete = functools.partial(self._item, attempt), functools.partial(self._receive, attempt)
-        self._latest = Operation(METHODS[attempt.request], attempt.timeout, item, complete)
+        may_wait = attempt.request == "standby" or self.holding.phase == "holding"
+        self._latest = Operation(METHODS[attempt.request], attempt.timeout, item, complete, may_wait)
         self._latest_number, self._is_latest_answered = attempt.number, False
         self.sender.send(self._latest)
 

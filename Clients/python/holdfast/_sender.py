@@ -25,6 +25,8 @@ class Operation:
     item: Callable[[Connection], JSON]
     complete: Callable[[JSON | HoldfastError], None]
     """Called once. After a plain `UnavailableError`, the outcome is unknown."""
+    may_wait: bool
+    """Whether the operation only renews a lease or a candidacy, so that no program waits for it."""
     connection: Connection | None = None
     sent: float = 0
 
@@ -97,7 +99,8 @@ class Sender:
     async def _call(self, connection: Connection, batch: list[tuple[Operation, JSON]]) -> None:
         first, items = batch[0][0], [item for _, item in batch]
         try:
-            response = await connection.call(first.method, {"leases": items}, first.timeout)
+            may_wait = all(operation.may_wait for operation, _ in batch)
+            response = await connection.call(first.method, {"leases": items}, first.timeout, may_wait=may_wait)
             results = list(map(connection.item_result, items, response["results"]))
             if any(each.get("outcome") in ("applied", "held") for each in response["results"]):
                 connection.last_success = now()

@@ -119,7 +119,9 @@ def test_a_holder_learns_of_a_request_for_a_hand_over(client, name):
 def test_claims_share_calls_and_a_forbidden_one_fails_alone(client, name, monkeypatch):
     methods, call, gate = [], Connection.call, threading.Event()
     monkeypatch.setattr(
-        Connection, "call", lambda self, method, *more: methods.append(method) or call(self, method, *more)
+        Connection,
+        "call",
+        lambda self, method, *more, **options: methods.append(method) or call(self, method, *more, **options),
     )
 
     async def run():

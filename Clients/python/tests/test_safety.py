@@ -13,6 +13,7 @@ from local_cluster import wait_for
 
 import holdfast
 from holdfast._connection import Controllers
+from holdfast._silence import Budget, SilenceDetector
 
 
 def wait_for_extension(lease):
@@ -178,6 +179,62 @@ def test_one_frozen_controller_ends_no_lease_of_five_seconds(cluster, cleanup, n
     cleanup.callback(cluster.controllers[index].send_signal, signal.SIGCONT)
     end = leases[-1]._safe_until + 3
     wait_for("all leases are extended", lambda: all(each.check() or each._safe_until > end for each in leases))
+
+
+def silence_controller_of(client, network):
+    client.status("any")
+    connection = client._state.controllers.current
+    port = int(connection.address.rpartition(":")[2])
+    next(each for each in network.links if each.listener.getsockname()[1] == port).mode = "silent"
+    return connection
+
+
+def test_a_call_to_a_silent_controller_is_repeated_at_another_one(network, cleanup, name):
+    client = cleanup.enter_context(holdfast.Client(network.file))
+    connection = silence_controller_of(client, network)
+    claim = {"lease": name, "holder": "app", "duration-ms": 5000}
+
+    def call(method, item):
+        return asyncio.run_coroutine_threadsafe(connection.call_for_item(method, item, 60), client._state._loop)
+
+    granted, rejected = call("Claim", claim), call("Claim", claim | {"duration-ms": 1})
+    assert granted.result()["outcome"] == "applied"
+    assert rejected.result()["outcome"] == "unknown"
+    assert client._state.controllers.current.address != connection.address
+
+
+def test_silence_causes_only_as_many_repeats_as_the_budget_allows():
+    budget = Budget(20, interval=1)
+    assert [sum(budget.spend(time) for _ in range(100)) for time in [0, 0.5, 3, 1000]] == [20, 0, 3, 20]
+
+
+@pytest.mark.parametrize(
+    ("round_trip", "ping_time", "lateness", "expected"),
+    [(1, None, 0, 500), (300, None, 0, 1800), (1, 1, 0, None), (1, 300, 0, None), (1, 1000, 400, None)],
+)
+def test_a_slow_controller_is_not_silent(round_trip, ping_time, lateness, expected):
+    """All times are in milliseconds."""
+    detector, pings, silence = SilenceDetector(round_trip / 1000), [], None
+    detector.call_began(0)
+    for now in range(10_000):
+        if ping_time and pings[-1:] == [now - ping_time]:
+            detector.responded(now / 1000)
+        match detector.deadline <= (now - lateness) / 1000 and detector.check(now / 1000):
+            case "ping":
+                pings.append(now)
+            case "report-silence":
+                silence = now
+    assert silence == pytest.approx(expected, abs=2) and len(pings) <= 6
+
+
+def test_concurrent_calls_do_not_hide_a_slow_link():
+    detector = SilenceDetector(0.6)
+    for _ in range(10):
+        detector.call_began(0)
+    for _ in range(9):
+        detector.call_ended()
+        detector.responded(0.6)
+    assert detector.deadline == pytest.approx(1.8)
 
 
 def test_a_standby_leaves_a_silent_controller_long_before_its_next_claim(cluster, network, cleanup, name, monkeypatch):
