@@ -21,9 +21,14 @@ def has_tcp_data(packet):
     return packet[9] == socket.IPPROTO_TCP and len(packet) > tcp + (packet[tcp + 12] >> 4) * 4
 
 
+def opens_connection(packet):
+    """Whether this is a TCP packet with only the flag SYN."""
+    return packet[9] == socket.IPPROTO_TCP and packet[(packet[0] & 15) * 4 + 13] == 2
+
+
 def forward(control, devices):
     """Forwards packets and answers fsync calls until `control` is closed."""
-    isolated, cuts, delay, client_delay, data_packets = [], [], 0, 0, 0
+    isolated, cuts, delay, client_delay, data_packets, connections = [], [], 0, 0, 0, 0
     disks, listeners, hung, due, order = {}, {}, [], [], itertools.count()
     hosts, poll = {fd: host for host, fd in devices.items()}, select.epoll()
     for fd in [control.fileno(), *hosts]: poll.register(fd, select.EPOLLIN)
@@ -37,6 +42,7 @@ def forward(control, devices):
                 ends = {hosts[fd], packet[19]}
                 if ends in cuts: continue
                 if hosts[fd] in OTHER_CLIENTS and has_tcp_data(packet): data_packets += 1
+                if hosts[fd] in OTHER_CLIENTS and opens_connection(packet): connections += 1
                 later(client_delay if max(ends) >= CLIENTS else delay, os.write, devices[packet[19]], packet)
             elif fd in listeners:
                 if not events & select.EPOLLIN:
@@ -53,7 +59,7 @@ def forward(control, devices):
                 kind, keys, value = json.loads(text)
                 if kind == "isolate": isolated = keys
                 if kind == "cut": cuts = [{one, other} for one in keys for other in value]
-                if kind == "count": control.send(str(data_packets).encode())
+                if kind == "count": control.send(json.dumps([data_packets, connections]).encode())
                 if kind == "link": delay = value
                 if kind == "client link": client_delay = value
                 if kind == "listener":
@@ -110,10 +116,10 @@ class Cluster(local_cluster.Cluster):
         self.controllers[i - 1].kill()
         self.controllers[i - 1].wait()
 
-    def count_packets(self):
-        """Returns how many packets with data the hosts OTHER_CLIENTS have sent."""
+    def count_traffic(self):
+        """Returns how many packets with data the hosts OTHER_CLIENTS have sent, and how often they have tried to open a connection."""
         self.control.send(json.dumps(["count", [], None]).encode())
-        return int(self.control.recv(64))
+        return json.loads(self.control.recv(64))
 
     def set_disks(self, ids, seconds): self.control.send(json.dumps(["disk", ids, seconds]).encode())
     def isolate(self, ids): self.control.send(json.dumps(["isolate", ids, None]).encode())

@@ -227,7 +227,7 @@ class Trial:
         operations = collections.Counter()
         for kind, count in re.findall(r'holdfast_operations_total{operation="(\w+)".*} (\d+)', "".join(self.get(i, "/metrics") for i in IDS)):
             operations[kind] += int(count)
-        if self.column.counts_packets: operations = collections.Counter(packets=self.cluster.count_packets())
+        if self.column.counts_packets: operations = collections.Counter(packets=self.cluster.count_traffic()[0])
         # The controllers do not count by client, so this check applies to all rows together.
         leases = sum(contender.count for contender in self.contenders["a"])
         limit = 8 * tenures + leases * (now() - self.begun) * self.column.operations_per_second
