@@ -37,12 +37,11 @@ services:
     hostname: holdfast-2
     volumes: ["data-2:/var/lib/holdfast"]
 
-  # The script ./admin runs its commands in this service.
+  # The script ./admin runs its commands in this service, and mounts the files of each command at /cluster.
   admin:
     image: localhost/holdfast
     profiles: [admin]
     working_dir: /cluster
-    volumes: ["./cluster:/cluster"]
     environment: {HOLDFAST_CONFIG: /cluster/client.json}
 
   # The image of ../worker/Dockerfile.
