@@ -35,8 +35,8 @@ ROUNDS ?= 200
 ONLY ?=
 DURATION ?= 60
 RUNS ?= 10
-# The latest release before this commit, or else the previous commit.
-PREVIOUS ?= $(shell git describe --tags --abbrev=0 HEAD~1 2>/dev/null || echo HEAD~1)
+# The latest release before this commit: its tag, or else the first commit that the changelog names.
+PREVIOUS ?= $(shell git describe --tags --abbrev=0 HEAD~1 2>/dev/null || grep -oPm 1 '^Commit \K[0-9a-f]+' CHANGELOG.md)
 FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*.swift
 
 # `swift test` runs all tests in one process. Those that compute for a long time run separately, so that they do not
@@ -61,7 +61,7 @@ BROWSER_PYTHON := /usr/bin/python3 -B
 WITH_PYTHON := PYTHONDONTWRITEBYTECODE=1 PATH="$(CURDIR)/.build-tools/python/bin:$(CURDIR)/.build/debug:$$PATH"
 
 # The steps of the targets above. Each is a target too. ONLY= takes their names without the prefix.
-STEPS := lint test-engine test-logic test-modules test-cluster test-compiler-messages test-processes test-python test-browser \
+STEPS := lint test-engine test-logic test-modules test-cluster test-compiler-messages test-interface test-processes test-python test-browser \
 	simulate test-holders examples test-packages test-tools test-consumer test-optimized test-daemons test-upgrade test-debian \
 	test-containers test-sanitized fuzz
 TEST_STEP_NAMES := $(STEPS:test-%=%)
@@ -71,7 +71,7 @@ NEED_SETUP := run test test-all test-release faults bench build deb image releas
 
 TEST_STEPS := build-tests test-logic test-modules test-cluster
 # The results of the additional steps depend on the version of Swift, so users do not run them.
-STRICT_STEPS := lint $(TEST_STEPS) test-compiler-messages
+STRICT_STEPS := lint $(TEST_STEPS) test-compiler-messages test-interface
 
 # The steps that each target runs.
 find_step = $(or $(filter $(1) test-$(1),$(STEPS)),$(error There is no step '$(1)'. Choose from: $(TEST_STEP_NAMES)))
@@ -100,7 +100,7 @@ else
 run: setup
 	@[ $(RUN_BUILD) = release ] || echo "Using the debug build, which 'make test' shares. For measurements, use 'make run RELEASE=1'."
 	@[ -x .build/$(RUN_BUILD)/holdfastd ] || echo "The first build takes several minutes. Later starts take seconds."
-	$(if $(filter release,$(RUN_BUILD)),$(SWIFT_RELEASE),$(SWIFT_BUILD)) $(PROGRAMS)
+	@Scripts/with-progress .build-logs/run.log $(if $(filter release,$(RUN_BUILD)),$(SWIFT_RELEASE),$(SWIFT_BUILD)) $(PROGRAMS)
 	@Scripts/run-cluster $(RUN_BUILD)
 
 build: setup
@@ -190,6 +190,10 @@ test-logic: build-tests
 test-compiler-messages: build-tests
 	@Tests/Engine/CompilerMessages/check
 
+# RENEW=1 updates the files that list the interface.
+test-interface: build-tests
+	@Tests/Interface/check $(if $(RENEW),--renew)
+
 test-modules: build-tests
 	$(FEW_AT_ONCE) $(SWIFT_TEST) --skip '$(COMPUTING)' --skip '$(PROCESSES)'
 
@@ -205,7 +209,10 @@ test-processes: build-tests
 	/usr/bin/python3 -B Tests/Programs/Stacks/spellings.py .build/debug
 	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --procedures
 	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --ipv6 --rounds 5
+	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --careless --rounds 6
 	@Scripts/test-setup
+	@Scripts/test-debug-build
+	@Tests/Containers/admin-scripts
 	@Packaging/monitoring/test-alerts
 	@Tests/Programs/JujuClient/install
 	$(SWIFT_TEST) --filter '$(SYSTEMD)'
@@ -281,8 +288,8 @@ bench-juju: setup
 	done
 	Benchmarks/Scripts/load-report run/juju/[123].json --output $(if $(QUICK)$(EXPERIMENT),run/juju/experiments.md,docs/cluster/juju-experiments.md)
 
-# Compares Holdfast with etcd, in RUNS alternations of about two minutes each. ROWS=locks-1,hand-over,contenders,python
-# selects rows.
+# Compares Holdfast with etcd, in RUNS alternations of about two minutes each. ROWS= selects rows, such as
+# locks-1,hand-over,contenders,frozen-leader,python.
 bench-peers: setup
 	HOLDFAST_BENCHMARKS=1 $(SWIFT_RELEASE) --product holdfast-benchmarks
 	Benchmarks/Scripts/bench-peers $(RUNS)
