@@ -8,6 +8,14 @@ on:
     paths: [Package.swift, Sources/Support/Utilities/Version.swift, Packaging/**]
   workflow_dispatch:
   workflow_call:
+    inputs:
+      resolved:
+        description: The contents of Package.resolved
+        type: string
+        required: true
+
+env:
+  RESOLVED: ${{ inputs.resolved }}
 
 permissions:
   contents: read
@@ -27,7 +35,9 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: apt-get update && apt-get install -y --no-install-recommends make procps zstd
+      - run: Scripts/pinned-versions use
       - run: HOLDFAST_STRICT=1 make test-release
+      - run: Scripts/pinned-versions check
       - uses: actions/upload-artifact@v4
         if: failure()
         with:

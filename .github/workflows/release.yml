@@ -8,13 +8,35 @@ permissions:
   contents: read
 
 jobs:
+  # All other jobs use these versions, so the published programs contain the libraries that were tested.
+  resolve:
+    runs-on: ubuntu-latest
+    container: swift:6.3.1-bookworm
+    outputs:
+      resolved: ${{ steps.resolve.outputs.resolved }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: resolve
+        run: |
+          resolved=$(Scripts/pinned-versions resolve)
+          echo "resolved=$resolved" >>"$GITHUB_OUTPUT"
+
   test:
+    needs: resolve
     uses: ./.github/workflows/test.yml
+    with:
+      resolved: ${{ needs.resolve.outputs.resolved }}
 
   check:
+    needs: resolve
     uses: ./.github/workflows/release-checks.yml
+    with:
+      resolved: ${{ needs.resolve.outputs.resolved }}
 
   build:
+    needs: resolve
+    env:
+      RESOLVED: ${{ needs.resolve.outputs.resolved }}
     runs-on: ubuntu-latest
     timeout-minutes: 90
     container:
@@ -26,7 +48,9 @@ jobs:
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$PWD"
       - run: apt-get update && apt-get install -y --no-install-recommends make
+      - run: Scripts/pinned-versions use
       - run: make release TAG="$GITHUB_REF_NAME"
+      - run: Scripts/pinned-versions check
       - uses: actions/upload-artifact@v4
         with:
           name: release

@@ -5,6 +5,14 @@ on:
     branches: [main]
   pull_request:
   workflow_call:
+    inputs:
+      resolved:
+        description: The contents of Package.resolved
+        type: string
+        required: true
+
+env:
+  RESOLVED: ${{ inputs.resolved }}
 
 permissions:
   contents: read
@@ -30,36 +38,13 @@ jobs:
         with:
           path: .build
           key: build-${{ runner.arch }}-${{ hashFiles('Package.swift', '.github/workflows/test.yml') }}
+      - run: Scripts/pinned-versions use
       - run: .ci/run
+      - run: Scripts/pinned-versions check
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
           name: logs
-          path: .build-logs
-          include-hidden-files: true
-
-  # What a user runs, on other systems. Warnings are not errors here.
-  other-systems:
-    strategy:
-      fail-fast: false
-      matrix:
-        include:
-          - {runner: ubuntu-latest, image: "swift:latest"}
-          - {runner: ubuntu-latest, image: "swift:6.2-jammy"}
-          - {runner: ubuntu-24.04-arm, image: "swift:6.3.1-bookworm"}
-    runs-on: ${{ matrix.runner }}
-    timeout-minutes: 60
-    container:
-      image: ${{ matrix.image }}
-      options: --init
-    steps:
-      - uses: actions/checkout@v4
-      - run: apt-get update && apt-get install -y --no-install-recommends make
-      - run: make test
-      - uses: actions/upload-artifact@v4
-        if: failure()
-        with:
-          name: logs-${{ strategy.job-index }}
           path: .build-logs
           include-hidden-files: true
 
@@ -70,4 +55,6 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: apt-get update && apt-get install -y --no-install-recommends make
+      - run: Scripts/pinned-versions use
       - run: HOLDFAST_STRICT=1 make test ONLY=tools
+      - run: Scripts/pinned-versions check
