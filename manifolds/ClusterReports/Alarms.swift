@@ -150,7 +150,7 @@ extension ClusterView {
                     : "Controller \(controller.id) cannot be reached\(self.linkAddress(of: controller.id)).",
                 detail: controller.linkFailure,
                 remedy: isConnected
-                    ? "Check that it has the same version as this controller, and that its worker cluster-reports runs."
+                    ? "Its process may be frozen, or its host cut off. If this lasts, check its version, and that its worker cluster-reports runs."
                     : "On its host, run 'systemctl status holdfastd@*', or check its container. If it runs, check the network and the clock of the host.",
                 since: controller.lastHeard
             )
