@@ -164,7 +164,7 @@ struct RestoreCommand: ParsableCommand {
         guard self.yes else { throw ExitCode(1) }
         try self.cluster.write(from: self.file)
         Terminal.printError(
-            "restored \(self.file) to \(self.cluster.directory). Start its controllers, and give all clients the new \"ca-certificate\""
+            "restored \(self.file) to \(self.cluster.directory). Start its controllers. Unless this is a test, give all clients the new \"ca-certificate\""
         )
     }
 }
