@@ -160,9 +160,6 @@ package struct GuardedProgram {
         self.sendSignals()
         if let deadline = self.rules.deadlines?.kill { self.address?.keep(until: deadline) }
         if self.rules.isLate, !exchange(&self.outcome.isLate, with: true) {
-            // Ask for the highest priority, so that a busy program cannot delay its own kill. Without the capability
-            // `CAP_SYS_NICE`, this usually fails.
-            setpriority(numericCast(PRIO_PROCESS.rawValue), 0, -20)
             if self.canReport { self.supervisor.send(GuardReport.late) }
             // Search for the program's processes again now, so that the newest ones are known when they must be killed.
             self.known?.requestSearch()
@@ -200,6 +197,11 @@ package struct GuardedProgram {
 
     private mutating func sendSignals() {
         self.rules.advance(to: .sinceBoot())
+        if self.rules.isLate, !self.outcome.isLate {
+            // Ask for the highest priority, so that a busy program cannot delay its own kill. Without the capability
+            // `CAP_SYS_NICE`, this usually fails.
+            setpriority(numericCast(PRIO_PROCESS.rawValue), 0, -20)
+        }
         guard self.rules.isKilling else {
             for (process, signal) in self.rules.stopSignals(for: self.processes, now: .sinceBoot()) {
                 self.send(signal, to: process)
