@@ -34,6 +34,7 @@ jobs:
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$PWD"
       - run: apt-get update && apt-get install -y --no-install-recommends make procps zstd
       - run: Scripts/pinned-versions use
       - run: HOLDFAST_STRICT=1 make test-release

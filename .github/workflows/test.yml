@@ -31,6 +31,7 @@ jobs:
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$PWD"
       - run: apt-get update && apt-get install -y --no-install-recommends make procps zstd
       # A cache cannot be updated, so a new one is saved only when the manifest or this file (and thus the image)
       # changes.
