@@ -37,6 +37,8 @@ jobs:
     needs: resolve
     env:
       RESOLVED: ${{ needs.resolve.outputs.resolved }}
+      DEBFULLNAME: ${{ vars.DEBFULLNAME }}
+      DEBEMAIL: ${{ vars.DEBEMAIL }}
     runs-on: ubuntu-latest
     timeout-minutes: 90
     container:
