@@ -1,2 +1,2 @@
 // This is the package's only test target if the real ones are not selected; see Package.swift.
-#error("run the tests with 'make test', or with 'make setup && HOLDFAST_STRICT=1 swift test'")
+#error("run the tests with 'make test'; CONTRIBUTING.md shows how to run one suite")
