@@ -51,7 +51,7 @@ final class TestLease: Sendable {
     func manifold(_ resource: Resource<UInt64> = .leader, needs inputs: [Resource<UInt64>] = []) -> Manifold {
         Manifold(resource, needs: .all(of: inputs)) { _ in
             let token = (self.tenure?.token ?? 0) + 1
-            let tenure = Tenure(token: token) { self.onEnd(token, $0) }
+            let tenure = Tenure(token: token) { [onEnd = self.onEnd] in onEnd(token, $0) }
             self.latest.withLock { $0 = tenure }
             return Holder(tenure: tenure)
         } provides: {
