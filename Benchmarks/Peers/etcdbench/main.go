@@ -295,9 +295,14 @@ func watchDelay(eps []string) result {
 	}
 	time.Sleep(time.Second)
 	ticks := time.Tick(10 * time.Millisecond)
+	// A watcher can get a write before its sender has the answer, which would fail once the servers have stopped.
+	var writes sync.WaitGroup
+	defer writes.Wait()
 	for i := 0; i < 1000; i++ {
 		<-ticks
+		writes.Add(1)
 		go func(key string) {
+			defer writes.Done()
 			_, err := clients[16].Put(ctx, key, time.Since(begun).String())
 			must(err)
 		}(fmt.Sprintf("app-%d/", 2*i))
