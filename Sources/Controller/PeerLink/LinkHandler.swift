@@ -29,7 +29,7 @@ final class LinkHandler: ChannelInboundHandler {
     /// A question whether the process at the other end still runs; see `checkPeerRuns`.
     private struct LivenessCheck {
         let result: EventLoopPromise<Bool>
-        /// The number of ping intervals in which a frame has arrived since the question.
+        /// The number of ping intervals in which a frame has arrived since this check began.
         var intervalsWithFrame = 0
     }
 

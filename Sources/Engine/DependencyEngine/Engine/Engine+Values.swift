@@ -204,7 +204,7 @@ extension EngineRunner {
         for id in due { self.checkWait(id) }
     }
 
-    /// Ends a wait if it is one of `checkedWaits`, and must end.
+    /// Ends a wait of `checkedWaits` if it may no longer continue. Otherwise, records whether it delays a stop.
     func checkWait(_ id: UInt64) {
         guard let request = self.checkedWaits[id] else { return }
         if self.mustStopWaiting(request) { return self.endWait(id) }
