@@ -7,9 +7,12 @@ IS_VERSION_2 = (ROOT / "cgroup.controllers").exists()
 PERIOD = 10_000
 
 
+def root_group(controller): return ROOT if IS_VERSION_2 else ROOT / controller
+
+
 @contextlib.contextmanager
 def control_group(controller, processes, settings):
-    parent = ROOT if IS_VERSION_2 else ROOT / controller
+    parent = root_group(controller)
     (group := parent / f"holdfast-test-{processes[0]}").mkdir()
     try:
         for name, value in settings.items(): (group / name).write_text(str(value))
