@@ -46,10 +46,11 @@ struct PeerBenchmark {
         Work(name: "extensions", etcd: "extend:256", holdfast: .generator("--mix extend=1 --in-flight 256")),
         Work(name: "bulk", etcd: "batch128:32", holdfast: .generator("--mix extend=1 --in-flight 4096 --bulk 128")),
         Work(name: "one-claim", etcd: "claim:1", holdfast: .generator("--mix claim=1 --in-flight 1"), isLatency: true),
-        // This workload measures heartbeats, which keep sessions alive. Holdfast gets more concurrent requests than
-        // etcd, because it replicates heartbeats in batches, whereas etcd answers them from memory. A session of 16 s
-        // needs a heartbeat every 4 s, so 200,000 sessions need 50,000 per second. At a higher rate, the heartbeats
-        // are sent before they are due.
+        // This workload measures heartbeats, which keep sessions alive. Holdfast replicates them in batches, so it gets
+        // more concurrent requests than etcd, which answers from memory.
+        //
+        // A session of 16 s needs a heartbeat every 4 s, so 200,000 sessions need 50,000 heartbeats per second. The
+        // generator sends as fast as it can. If it exceeds that rate, it sends heartbeats before they are due.
         Work(
             name: "heartbeats",
             etcd: "keepalive:256",

@@ -29,7 +29,8 @@ final class LinkHandler: ChannelInboundHandler {
     /// A question whether the process at the other end still runs; see `checkPeerRuns`.
     private struct LivenessCheck {
         let result: EventLoopPromise<Bool>
-        /// The number of ping intervals in which a frame has arrived since this check began.
+        /// Counts the ping intervals since this check began in which the other process has sent a frame. The check
+        /// succeeds when this reaches three.
         var intervalsWithFrame = 0
     }
 

@@ -204,7 +204,8 @@ extension EngineRunner {
         for id in due { self.checkWait(id) }
     }
 
-    /// Ends a wait of `checkedWaits` if it may no longer continue. Otherwise, records whether it delays a stop.
+    /// Checks a task's wait again while workers stop. Ends the wait if the task must stop waiting. Otherwise, adds it
+    /// to `delayingWaits` if the stop of a worker can depend on that task. Ignores ids that are not in `checkedWaits`.
     func checkWait(_ id: UInt64) {
         guard let request = self.checkedWaits[id] else { return }
         if self.mustStopWaiting(request) { return self.endWait(id) }
