@@ -61,7 +61,7 @@ BROWSER_PYTHON := /usr/bin/python3 -B
 WITH_PYTHON := PYTHONDONTWRITEBYTECODE=1 PATH="$(CURDIR)/.build-tools/python/bin:$(CURDIR)/.build/debug:$$PATH"
 
 # The steps of the targets above. Each is a target too. ONLY= takes their names without the prefix.
-STEPS := lint test-engine test-logic test-modules test-cluster test-compiler-messages test-interface test-processes test-python test-browser \
+STEPS := lint test-engine test-logic test-modules test-cluster test-locks test-compiler-messages test-interface test-processes test-python test-browser \
 	simulate test-holders examples test-packages test-tools test-consumer test-optimized test-daemons test-upgrade test-debian \
 	test-containers test-sanitized fuzz
 TEST_STEP_NAMES := $(STEPS:test-%=%)
@@ -71,7 +71,7 @@ NEED_SETUP := run test test-all test-release faults bench build deb image releas
 
 TEST_STEPS := build-tests test-logic test-modules test-cluster
 # The results of the additional steps depend on the version of Swift, so users do not run them.
-STRICT_STEPS := lint $(TEST_STEPS) test-compiler-messages test-interface
+STRICT_STEPS := lint $(TEST_STEPS) test-locks test-compiler-messages test-interface
 
 # The steps that each target runs.
 find_step = $(or $(filter $(1) test-$(1),$(STEPS)),$(error There is no step '$(1)'. Choose from: $(TEST_STEP_NAMES)))
@@ -186,6 +186,9 @@ build-tests: setup
 
 test-logic: build-tests
 	$(SWIFT_TEST) --filter '$(COMPUTING)' --skip '$(LONG)'
+
+test-locks: build-tests
+	@Scripts/lint-locks .build/debug/holdfastd .build/debug/holdfast .build/debug/holdfast-agent
 
 test-compiler-messages: build-tests
 	@Tests/Engine/CompilerMessages/check

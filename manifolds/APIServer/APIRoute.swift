@@ -38,7 +38,7 @@ enum APIRoute: Sendable, Hashable {
 struct APIRouter: Sendable {
     let services: APIServices
     let registry: FacadeRegistry
-    let peerAcceptor: Locked<PeerAcceptor?>
+    let peerAcceptor: LockedClosure<PeerAcceptor>
     let limits: SessionLimits
     /// False if the metrics have a port of their own.
     var servesMetrics = true
@@ -129,7 +129,7 @@ struct APIRouter: Sendable {
             )
         }
         guard self.services.gate.isOpen else { return .respond(.shuttingDown) }
-        guard let acceptor = self.peerAcceptor.withLock({ $0 }) else {
+        guard let acceptor = self.peerAcceptor.current else {
             return .respond(
                 HTTPResponse(
                     .serviceUnavailable,

@@ -26,7 +26,7 @@ package struct APIServerWorker: Worker {
     /// Binds the ports and accepts connections.
     init(_ options: APIServerOptions, services: APIServices, logger: Logger) async throws {
         if let file = options.accountsFile { try services.accounts.load(from: file) }
-        let peerAcceptor = Locked<PeerAcceptor?>(nil)
+        let peerAcceptor = LockedClosure<PeerAcceptor>()
         let router = APIRouter(
             services: services,
             registry: .all,
@@ -245,7 +245,7 @@ struct ListeningAPIServer: APIServer {
     let address: String
     /// The function that takes over connections of other controllers. `nil` while such connections are rejected.
     /// `APIRouter` shares this `Locked` value, and calls the function.
-    let peerAcceptor: Locked<PeerAcceptor?>
+    let peerAcceptor: LockedClosure<PeerAcceptor>
     let services: APIServices
     var monitor = LeaseMonitor { [] }
 
@@ -258,5 +258,5 @@ struct ListeningAPIServer: APIServer {
         return statistics
     }
 
-    func acceptPeers(_ acceptor: PeerAcceptor?) { self.peerAcceptor.withLock { $0 = acceptor } }
+    func acceptPeers(_ acceptor: PeerAcceptor?) { self.peerAcceptor.replace(with: acceptor) }
 }

@@ -115,7 +115,7 @@ final class Link: Sendable {
                 if failure?.isPortClosed == true,
                     self.state.withLock({ exchange(&$0.probes, with: 0) > 0 })
                 {
-                    self.receivers.stoppedPeer.withLock { $0 }(self.controller.id)
+                    self.receivers.stoppedPeer.current?(self.controller.id)
                 }
                 let isRefused = failure?.code == .refused(.forbidden)
                 if isRefused { self.rejected(code: failure?.headers.first(name: Refusal.header), text: "\(error)") }

@@ -139,7 +139,7 @@ package final class PeerLinks: Sendable {
     /// Sets the handler for a controller whose process has probably ended. This is assumed if its connection closes,
     /// and an immediate attempt to reconnect is refused. `handler` receives the controller's id, and must not block.
     package func onStoppedPeer(_ handler: @escaping @Sendable (UInt64) -> Void) {
-        self.receivers.stoppedPeer.withLock { $0 = handler }
+        self.receivers.stoppedPeer.replace(with: handler)
     }
 
     /// Sends a message to another controller, without blocking.
@@ -183,7 +183,7 @@ package final class PeerLinks: Sendable {
 
 /// The receivers of all streams. Thread-safe.
 final class PeerReceivers: Sendable {
-    let stoppedPeer = Locked<@Sendable (UInt64) -> Void> { _ in }
+    let stoppedPeer = LockedClosure<@Sendable (UInt64) -> Void>()
     private let receivers = Locked(
         [PeerLinks.Receiver?](repeating: nil, count: PeerStream.allCases.count)
     )

@@ -51,7 +51,7 @@ package final class Console: Sendable {
     private let cursors = Locked<[StandardStream: TerminalCursor]>([:])
     private let nameWidth = Locked(Console.ownName.count)
     private let memory = Locked(Memory())
-    private let translate = Locked<@Sendable ([String: String]) -> [String: String]> { $0 }
+    private let translate = LockedClosure<@Sendable ([String: String]) -> [String: String]>()
 
     init() {
         var (output, errors) = (stat(), stat())
@@ -132,7 +132,7 @@ package final class Console: Sendable {
 
     /// Changes the metadata that the agent's own lines show in a pipe or a file.
     package func translateMetadata(with translate: @escaping @Sendable ([String: String]) -> [String: String]) {
-        self.translate.withLock { $0 = translate }
+        self.translate.replace(with: translate)
     }
 
     /// Formats one of the agent's own log lines, and stores it for the command `logs`. The caller must already have
@@ -143,7 +143,7 @@ package final class Console: Sendable {
         self.remember(Array(text.utf8), of: worker, isOwn: true, isEvent: isEvent, at: line.time)
         guard self.terminals.contains(.errors) else {
             var line = line
-            line.metadata = self.translate.withLock { $0 }(line.metadata)
+            if let translate = self.translate.current { line.metadata = translate(line.metadata) }
             return Output(bytes: Array(line.text.utf8))
         }
         // Begin the engine's messages with a carriage return, so that the message about a shutdown overwrites the ^C

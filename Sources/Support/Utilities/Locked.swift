@@ -2,7 +2,7 @@
 /// order of nested locks.
 ///
 /// This is the only kind of lock in the package. The engine does not depend on SwiftNIO and so cannot use its lock, and
-/// ThreadSanitizer reports false data races with `Synchronization.Mutex`.
+/// ThreadSanitizer reports false data races with `Synchronization.Mutex`. For a closure, use `LockedClosure`.
 @usableFromInline package final class Locked<State> {
     @usableFromInline var state: State
     @usableFromInline let mutex = PosixMutex()

@@ -12,11 +12,11 @@ import NIOPosix
 /// An API server that only accepts connections from other controllers. It listens on a real port with TLS.
 package final class TestAPIServer: APIServer {
     package let address: String
-    private let acceptor: Locked<PeerAcceptor?>
+    private let acceptor: LockedClosure<PeerAcceptor>
     private let server: HTTPServer
 
     package init(_ identity: ControllerIdentity, port: Int = 0) async throws {
-        let acceptor = Locked<PeerAcceptor?>(nil)
+        let acceptor = LockedClosure<PeerAcceptor>()
         self.acceptor = acceptor
         self.server = try await HTTPServer.bind(
             host: "127.0.0.1",
@@ -26,7 +26,7 @@ package final class TestAPIServer: APIServer {
             logger: .silent
         ) { request in
             guard request.path == PeerLinks.path, let certificate = request.peerCertificate,
-                let peer = try? identity.peerID(of: certificate), let accept = acceptor.withLock({ $0 })
+                let peer = try? identity.peerID(of: certificate), let accept = acceptor.current
             else { return .respond(HTTPResponse(.serviceUnavailable, "not now")) }
             return .detach(protocolName: PeerLinks.protocolName) { channel, _ in accept(channel, peer) }
         }
@@ -34,9 +34,9 @@ package final class TestAPIServer: APIServer {
     }
 
     package var statistics: APIStatistics { APIStatistics() }
-    package var isAccepting: Bool { self.acceptor.withLock { $0 != nil } }
+    package var isAccepting: Bool { self.acceptor.current != nil }
 
-    package func acceptPeers(_ acceptor: PeerAcceptor?) { self.acceptor.withLock { $0 = acceptor } }
+    package func acceptPeers(_ acceptor: PeerAcceptor?) { self.acceptor.replace(with: acceptor) }
 
     package func close() async { await self.server.close(grace: .zero) }
 }

@@ -12,7 +12,7 @@ import Testing
 
 @Suite struct RouterTests {
     private let agent: TestServices
-    private let peerAcceptor = Locked<PeerAcceptor?>(nil)
+    private let peerAcceptor = LockedClosure<PeerAcceptor>()
 
     init() throws { self.agent = try TestServices() }
 
@@ -80,7 +80,7 @@ import Testing
 
     @Test("peers without a certificate of another controller of this cluster are rejected")
     func peers() throws {
-        self.peerAcceptor.withLock { $0 = { channel, _ in channel.eventLoop.makeSucceededVoidFuture() } }
+        self.peerAcceptor.replace { channel, _ in channel.eventLoop.makeSucceededVoidFuture() }
         #expect(self.answer(PeerLinks.path)?.status == 403)
         let foreign = try ClusterBootstrap(controllers: self.agent.identity.controllers)
         #expect(self.agent.identity.members.merge(Members(controllers: self.agent.identity.controllers, lastID: 9)))

@@ -17,7 +17,7 @@ import Testing
 
     private let references = Locked<[Reference]>([])
     /// Makes the running worker end by itself.
-    private let stopWork = Locked<(@Sendable () -> Void)?>(nil)
+    private let stopWork = LockedClosure<@Sendable () -> Void>()
 
     @Test("an ended worker is released, however it has ended", arguments: Kind.allCases)
     func restarts(kind: Kind) async throws {
@@ -32,7 +32,7 @@ import Testing
                 case (.bounce, _), (.byItself, .scoped): try await engine.bounce("tested")
                 case (.failure, _): try await engine.fail("tested", Fault())
                 case (.byItself, .leadership): _ = try await client.revoke("db", force: true, timeout: .seconds(60))
-                case (.byItself, .worker), (.byItself, .job): self.stopWork.withLock { $0 }?()
+                case (.byItself, .worker), (.byItself, .job): self.stopWork.current?()
                 case (.byItself, _):
                     try await eventually { try await engine.runner.signalSenders(of: "tested").first?(15) == true }
                 }
@@ -54,7 +54,7 @@ import Testing
     /// Returns work that fails when the test calls `stopWork`.
     private func makeWork() -> @Sendable () async throws -> Void {
         let end = FirstResult<Void>()
-        self.stopWork.withLock { $0 = { end.complete(.failure(Fault())) } }
+        self.stopWork.replace { end.complete(.failure(Fault())) }
         let marker = self.track(Marker())
         return {
             defer { withExtendedLifetime(marker) {} }

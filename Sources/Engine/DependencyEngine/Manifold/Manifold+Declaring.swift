@@ -297,10 +297,10 @@ private struct ValueWorker<Value: Sendable>: Worker {
 private final class JobWorker<Result: Sendable>: Worker {
     /// Nil as soon as the work has begun. The closure captures the values of the inputs, which must be released when
     /// the work has ended.
-    private let work: Locked<(@Sendable () async throws -> Result)?>
+    private let work: LockedClosure<@Sendable () async throws -> Result>
 
     init(_ work: @escaping @Sendable () async throws -> Result) {
-        self.work = Locked(work)
+        self.work = LockedClosure(work)
     }
 
     func run(_ context: WorkerContext) async throws {
@@ -309,7 +309,7 @@ private final class JobWorker<Result: Sendable>: Worker {
     }
 
     private func doWork(_ context: WorkerContext) async throws {
-        guard !context.stop.isRequested, let work = self.work.withLock({ $0.take() }) else { return }
+        guard !context.stop.isRequested, let work = self.work.replace(with: nil) else { return }
         try await context.untilStopped {
             context.finishJob(try await work())
         }
