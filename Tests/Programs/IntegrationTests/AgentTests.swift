@@ -91,7 +91,7 @@ import Testing
             logged 'using <secret>' WORKER=cache
             systemctl reload shop
             logged 'nothing that runs has changed' EVENT=reloaded
-            get '/?worker=cache' | grep "pid: $(pgrep -f '^sleep 999').*Recent events"
+            get '/?worker=cache' | grep 'cache: ready.*Recent events'
             fails 1 journalctl --unit shop --grep 'swordfish|CREDENTIALS'
             fails 1 shop 2>log
             grep "process $(show MainPID shop)" log

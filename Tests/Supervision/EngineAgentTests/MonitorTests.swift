@@ -1,14 +1,15 @@
 import DependencyEngine
 import DependencyEngineTesting
 import HoldfastPrometheus
+import HoldfastTestSupport
 import NIOHTTP1
 import Testing
 
 @testable import EngineAgent
 
-@Test("only essential workers determine the health, and the page escapes their errors", arguments: [nil, ["good"]])
+@Test("only essential workers determine the health", arguments: [nil, ["good"]])
 func monitorPages(essential: [String]?) async throws {
-    let bad = Manifold("bad") { () -> ClosureWorker in throw ConfigurationError("<script>") }
+    let bad = Manifold("bad") { () -> ClosureWorker in throw ConfigurationError("broken") }
     try await withEngine(
         [.constant(Resource<Int>("good"), 1), bad, .job("job") {}],
         clock: ManualClock(),
@@ -30,8 +31,54 @@ func monitorPages(essential: [String]?) async throws {
             #expect(await request(.GET, "/health/\(name)").status.code == status, "\(name)")
         }
         #expect(await request(.POST, "/").status == .methodNotAllowed)
-        let page = String(decoding: await request(.GET, "/?worker=bad").body, as: UTF8.self)
-        #expect(page.contains("&lt;script&gt;") && !page.contains("<script>"))
+    }
+}
+
+@Test("the pages show names and states as text, and nothing that a worker has said", arguments: [0, 1, 2, 3])
+func pagesWithoutTexts(kind: Int) async throws {
+    let name = "<b>"
+    let teller = Manifold(Resource<Void>(name)) {
+        ClosureWorker { context in
+            switch kind {
+            case 0: throw ConfigurationError("swordfish")
+            case 1: throw Verdict.park("swordfish")
+            case 2: context.waits(for: "swordfish")
+            default:
+                context.degraded("swordfish")
+                context.ready()
+            }
+            await context.stop.wait()
+        }
+    }
+    let graph = Graph {
+        teller.readiness(.signalled)
+        Graph(prefix: "north") { Manifold.job("user", needs: Resource<Void>(name)) { _ in } }
+    }
+    try await withEngine(Graph(), clock: ManualClock(), failing: ["*"]) { engine in
+        let pages = MonitorPages(name: "shop", engine: engine, metrics: MetricRegistry(prefix: "")) {
+            await engine.runner.health($0, HealthRules(essential: nil))
+        }
+        func page(_ path: String) async -> String {
+            String(
+                decoding: await pages.page(for: .init(version: .http1_1, method: .GET, uri: path)).body,
+                as: UTF8.self
+            )
+        }
+        pages.recordEvents()
+        try await engine.install(graph)
+        try await until(engine) { $0[name]?.reason?.contains("swordfish") == true }
+        let state = ["backing-off", "parked", "started", "degraded"][kind]
+        let lastEvent = kind == 0 ? "failed" : state
+        try await eventually { await page("/?worker=%3Cb%3E").contains("Z \(lastEvent)") }
+        for path in ["/", "/?worker=%3Cb%3E", "/?worker=north", "/?worker=north/", "/?worker=north/user"] {
+            let text = await page(path)
+            #expect(text.contains("&lt;b&gt;") && !text.contains(name) && !text.contains("swordfish"), "\(path)")
+        }
+        for path in ["/health", "/health/%3Cb%3E", "/health/north/user"] {
+            #expect(await !page(path).contains("swordfish"), "\(path)")
+        }
+        #expect(await page("/health").hasSuffix("; <b>: \(state)\n"))
+        #expect(await engine.runner.health(engine.report(), HealthRules(essential: nil)).text.contains("swordfish"))
     }
 }
 

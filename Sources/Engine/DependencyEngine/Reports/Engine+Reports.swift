@@ -93,6 +93,19 @@ extension EngineRunner {
         explanation.text { self.wording.line(for: $0, label: self.label(of: $0.name) ?? $0.state.rawValue) }
     }
 
+    /// Returns the text of an explanation with only names and states, for readers who must not see errors.
+    package func states(in explanation: Explanation) -> String {
+        explanation.text { self.state(of: $0.name, otherwise: $0.state) }
+    }
+
+    /// Returns a worker's name and its state, without the reason.
+    ///
+    /// - Parameter state: the state to show if no worker has this name, for example because it is a prefix.
+    package func state(of name: String, otherwise state: ManifoldState = .unknown) -> String {
+        let isDegraded = self.machine.ids[name].flatMap(self.machine.degradation) != nil
+        return "\(name): \(isDegraded ? "degraded" : self.label(of: name) ?? state.rawValue)"
+    }
+
     private func label(of name: String) -> String? { self.machine.ids[name].map(self.machine.label) }
 
     /// Adds the state that the command `status` shows to each cause.

@@ -13,15 +13,15 @@ package struct AgentHealth: Sendable {
     /// text.
     package var summary: String
     /// The name and the problem of the first worker that is down for a reason of its own, and not because of a worker
-    /// that it needs.
-    var cause: String?
+    /// that it needs. The problem can quote an error or a program's output.
+    var cause: (worker: String, problem: String)?
     /// Whether these values can change although the engine does nothing, for example because `cause` contains a
     /// countdown.
     var changesWithTime = false
     /// The first word of the log line with which the agent reports that its start has succeeded.
     package var headline = "healthy"
 
-    package var text: String { [self.summary, self.cause].compactMap(\.self).joined(separator: "; ") }
+    package var text: String { self.summary + (self.cause.map { "; \($0.worker): \($0.problem)" } ?? "") }
 }
 
 extension AgentHealth {
@@ -48,7 +48,7 @@ package struct HealthRules: Sendable {
 extension EngineRunner {
     /// Determines the health of the agent from a report.
     package func health(_ report: EngineReport, _ rules: HealthRules) -> AgentHealth {
-        let survivor = self.survivors.first.map { "\($0): \($1)" }
+        let survivor = self.survivors.first
         guard report.state == .running else {
             var health = AgentHealth(notReady: self.wording.text(of: report.state))
             health.cause = survivor
@@ -100,28 +100,33 @@ extension EngineRunner {
             ?? self.blockedStandby
         {
             let cause = try? self.why(name).rootCauses.first
-            health.cause = "\(cause?.name ?? name): \(cause?.reason ?? "not installed")"
+            health.cause = (cause?.name ?? name, cause?.reason ?? "not installed")
             health.changesWithTime = cause?.retryInMilliseconds != nil
         } else if recent == nil, let worker = degraded.first {
-            health.cause = "\(worker.name): \(worker.reason ?? "")"
+            health.cause = (worker.name, worker.reason ?? "")
         } else if let restarted = installed.first(where: { $0.state == .ready && $0.attempt > 2 }) {
-            health.cause =
-                "\(restarted.name): has failed \(restarted.attempt - 1) times, last error: \(restarted.lastError ?? "none")"
+            let problem = "has failed \(restarted.attempt - 1) times, last error: \(restarted.lastError ?? "none")"
+            health.cause = (restarted.name, problem)
             health.changesWithTime = true
         } else if let recent {
-            health.cause = "\(recent): has just started"
+            health.cause = (recent, "has just started")
         }
         if recent != nil { health.changesWithTime = true }
         return health
     }
 
-    /// Returns whether one worker runs here and is ready, and a line that says why. A finished job does not run.
+    /// Returns whether one worker runs here and is ready, and a text that says why. `states` is that text without
+    /// reasons and errors. A finished job does not run.
     ///
     /// - Throws: `EngineError.Code.unknownManifold` if no worker has this name.
-    func health(of name: String) throws(EngineError) -> (isServing: Bool, text: String) {
+    func health(of name: String) throws(EngineError) -> (isServing: Bool, text: String, states: String) {
         guard let worker = self.summary(of: name) else { throw .unknownManifold(name) }
-        guard worker.state == .ready else { return (false, try self.text(of: self.why(name))) }
-        return (!worker.isJob, "\(name) is \(worker.isJob ? "done" : "ready")")
+        guard worker.state == .ready else {
+            let explanation = try self.why(name)
+            return (false, self.text(of: explanation), self.states(in: explanation))
+        }
+        let text = "\(name) is \(worker.isJob ? "done" : "ready")"
+        return (!worker.isJob, text, text)
     }
 
     /// Returns the workers that determine the agent's health if the agent names none. Workers with a prefix in their

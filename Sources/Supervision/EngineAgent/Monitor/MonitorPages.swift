@@ -6,6 +6,8 @@ import HoldfastUtilities
 import NIOHTTP1
 
 /// The pages of the agent's HTTP server: the metrics, the health, and the overview of the workers.
+///
+/// The pages need no log-in, so they show only names and states. A reason or an error can quote a program's output.
 struct MonitorPages: Sendable {
     typealias Page = (status: HTTPResponseStatus, type: String, body: [UInt8])
 
@@ -22,14 +24,9 @@ struct MonitorPages: Sendable {
         Task(executorPreference: Engine.threads) { [events = self.engine.observe()] in
             for await event in events {
                 guard let name = event.manifold else { continue }
-                let line =
-                    "\(Date().formatted(.iso8601)) "
-                    + [self.wording.term(forEvent: event.kind.rawValue), event.reason, event.error].compactMap(\.self)
-                    .joined(
-                        separator: ": "
-                    )
+                let line = "\(Date().formatted(.iso8601)) \(self.wording.term(forEvent: event.kind.rawValue))"
                 self.recentEvents.withLock { recent in
-                    recent[name] = recent[name, default: []].suffix(19) + [String(line.prefix(500))]
+                    recent[name] = recent[name, default: []].suffix(19) + [line]
                     if event.kind == .uninstalled { recent[name] = nil }
                 }
             }
@@ -48,12 +45,13 @@ struct MonitorPages: Sendable {
             return (.ok, format.rawValue, self.metrics.text(format: format))
         case "/health":
             let health = await self.health(self.engine.report())
-            return text(health.isHealthy ? .ok : .serviceUnavailable, health.text)
+            return text(health.isHealthy ? .ok : .serviceUnavailable, await self.text(of: health))
         case let path? where path.hasPrefix("/health/"):
-            guard let health = try? await self.engine.runner.health(of: String(path.dropFirst("/health/".count))) else {
+            let name = String(path.dropFirst("/health/".count))
+            guard let health = try? await self.engine.runner.health(of: name) else {
                 return text(.notFound, "no \(self.wording.term("worker")) has this name")
             }
-            return text(health.isServing ? .ok : .serviceUnavailable, health.text)
+            return text(health.isServing ? .ok : .serviceUnavailable, health.states)
         case "/":
             do {
                 let focus = url?.queryItems?.first { $0.name == "worker" }?.value
@@ -64,20 +62,22 @@ struct MonitorPages: Sendable {
         }
     }
 
+    private func text(of health: AgentHealth) async -> String {
+        guard let worker = health.cause?.worker else { return health.summary }
+        return "\(health.summary); \(await self.engine.runner.state(of: worker))"
+    }
+
     private func workers(focus: String?) async throws -> String {
-        let all =
-            await focus == nil ? self.engine.runner.labelledReport() : self.engine.detailedReport(within: .seconds(1))
+        let all = await self.engine.runner.labelledReport()
         let health = await self.health(all)
-        var (report, explanation) = (all.foldingPrefixes(except: focus), "")
+        var (report, explanation) = (all.withoutTexts.foldingPrefixes(except: focus), "")
         // Explain the state of the selected worker. Skip this if the name ends with a slash. Such a name is a prefix,
         // whose workers the overview normally folds into one row, and its page only unfolds that row.
         if let focus, !focus.hasSuffix("/") {
-            explanation =
-                "<h2>\(focus.escapedForMarkup)</h2><pre>\(try await self.engine.runner.text(of: self.engine.why(focus)).escapedForMarkup)</pre>"
-            let details = all[focus]?.details?["pid"].map { ["pid: \($0)"] } ?? []
-            let events = self.recentEvents.withLock { $0[focus] ?? [] }
-            for (title, lines) in [("Process", details), ("Recent events", events)] where !lines.isEmpty {
-                explanation += "<h3>\(title)</h3><pre>\(lines.joined(separator: "\n").escapedForMarkup)</pre>"
+            let states = try await self.engine.runner.states(in: self.engine.why(focus))
+            explanation = "<h2>\(focus.escapedForMarkup)</h2><pre>\(states.escapedForMarkup)</pre>"
+            if let events = self.recentEvents.withLock({ $0[focus] }) {
+                explanation += "<h3>Recent events</h3><pre>\(events.joined(separator: "\n").escapedForMarkup)</pre>"
             }
             report = try report.focusing(on: focus)
         }
@@ -85,9 +85,12 @@ struct MonitorPages: Sendable {
             worker in
             var link = URLComponents()
             link.queryItems = [URLQueryItem(name: "worker", value: worker.name)]
+            let missing = worker.inputs.filter {
+                worker.state == .waiting && $0.kind.isRequiredAtStart && !$0.available
+            }
             let cells = [
-                worker.term, "\(worker.startCount)", "\(worker.failureCount)",
-                worker.reason ?? "",
+                worker.degraded ?? worker.term, "\(worker.startCount)", "\(worker.failureCount)",
+                missing.map(\.name).abbreviated(),
             ]
             return "<tr><td><a href=\"\((link.string ?? "").escapedForMarkup)\">\(worker.name.escapedForMarkup)</a>"
                 + cells.map { "<td>\($0.escapedForMarkup)" }.joined()
@@ -104,13 +107,26 @@ struct MonitorPages: Sendable {
             td, th { text-align: left; padding: .3em 1.5em .3em 0; border-bottom: 1px solid #8884 }
             </style>
             <h1>\(self.name.escapedForMarkup) is \(health.isHealthy ? "healthy" : "not healthy")</h1>
-            <p>\(health.text.escapedForMarkup)
+            <p>\(await self.text(of: health).escapedForMarkup)
             <p><a href="?">All \(noun)s</a> · <a href="metrics">Metrics</a>
             \(explanation)
             <div>\(report.withoutImpliedEdges().graph(.svg))</div>
-            <table><tr><th>Name<th>State<th>Starts<th>Failures<th>Reason
+            <table><tr><th>Name<th>State<th>Starts<th>Failures<th>Waits for
             \(rows.joined(separator: "\n"))
             </table>
             """
+    }
+}
+
+extension EngineReport {
+    /// A copy in which each reason and error is replaced with the state of its worker.
+    fileprivate var withoutTexts: EngineReport {
+        var report = self
+        for (index, worker) in self.manifolds.enumerated() {
+            report.manifolds[index].reason = worker.reason.map { _ in worker.term }
+            report.manifolds[index].lastError = worker.lastError.map { _ in worker.term }
+            report.manifolds[index].degraded = worker.degraded.map { _ in "degraded" }
+        }
+        return report
     }
 }
