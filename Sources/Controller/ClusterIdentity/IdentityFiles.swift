@@ -1,5 +1,6 @@
 package import FoundationEssentials
 import Glibc
+import HoldfastUtilities
 
 /// The files of one controller's identity. `holdfastd bootstrap` writes them, and the controller reads them.
 package struct IdentityFiles: Sendable, Hashable {
@@ -186,14 +187,17 @@ package struct IdentityFiles: Sendable, Hashable {
     }
 
     func read(_ path: String) throws(IdentityError) -> String {
-        guard FileManager.default.fileExists(atPath: path) else {
+        guard !isMissing(path: path) else {
             throw IdentityError(
                 .missing,
                 "\(path) does not exist: restore only this file, or see 'After damage to a data directory' in backups.md"
             )
         }
         guard let data = FileManager.default.contents(atPath: path), data.count <= Self.largestFile else {
-            throw IdentityError(.inaccessible, "\(path) cannot be read: check its owner, permissions and size")
+            throw IdentityError(
+                .inaccessible,
+                "\(path) cannot be read: check the disk, and its owner, permissions and size"
+            )
         }
         return String(decoding: data, as: UTF8.self)
     }

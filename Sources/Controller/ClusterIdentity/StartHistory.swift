@@ -81,7 +81,7 @@ package final class StartHistory: Sendable {
     /// if the history says that this controller must never run again.
     package init(path: String) throws(IdentityError) {
         var stored = Stored()
-        if FileManager.default.fileExists(atPath: path) {
+        if !isMissing(path: path) {
             let text = try IdentityFiles(directory: "").read(path)
             do { stored = try JSONDecoder().decode(Stored.self, from: Data(text.utf8)) } catch {
                 throw IdentityError(

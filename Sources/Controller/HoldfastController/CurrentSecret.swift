@@ -3,6 +3,7 @@ import FoundationEssentials
 package import HoldfastClusterIdentity
 import HoldfastLeases
 import HoldfastSettings
+import HoldfastUtilities
 
 extension ControllerConfiguration {
     /// Builds the cluster's secret from the data directory. The secret leaves out the administrator login tokens that
@@ -12,8 +13,10 @@ extension ControllerConfiguration {
             throw IdentityError(.missing, "\(self.dataDirectory) has no data: run this on a member of the cluster")
         }
         var secret = try ClusterSecret(of: self.identityFiles)
-        guard let data = FileManager.default.contents(atPath: "\(self.dataDirectory)/accounts.json") else {
-            return secret
+        let accounts = "\(self.dataDirectory)/accounts.json"
+        guard !isMissing(path: accounts) else { return secret }
+        guard let data = FileManager.default.contents(atPath: accounts) else {
+            throw IdentityError(.inaccessible, "cannot read \(accounts): check the disk, and its owner and permissions")
         }
         secret.applyChanges(in: try JSONDecoder().decode(AccountTable.self, from: data))
         return secret

@@ -54,7 +54,7 @@ extension ControllerConfiguration {
 
     /// Writes a new backup file from the readable parts of the log, without changing the directory. Returns a summary.
     package func salvageData(to file: String) throws -> String {
-        try self.withCopy { copy in
+        try self.withCopy(skipsUnreadable: true) { copy in
             let remains = try? LogRemains(path: copy.raftLog)
             let cluster = try? IdentityFiles(directory: copy.file("identity")).readDescription()
             let snapshot = try? remains?.snapshot.map { try LeaseState(decoding: $0.data) }
@@ -93,7 +93,9 @@ extension ControllerConfiguration {
 
     /// Calls `body` with a temporary copy of the directory, because opening the log or the identity can change their
     /// files.
-    private func withCopy(_ body: (DataDirectory) throws -> String) throws -> String {
+    ///
+    /// - Parameter skipsUnreadable: whether the copy gets zeros in place of the blocks that the disk cannot read.
+    private func withCopy(skipsUnreadable: Bool = false, _ body: (DataDirectory) throws -> String) throws -> String {
         let (original, files) = (DataDirectory(path: self.dataDirectory), FileManager.default)
         try original.checkVersion()
         let lock = open(original.file("lock"), O_RDONLY | O_CLOEXEC)
@@ -114,12 +116,12 @@ extension ControllerConfiguration {
                 for name in try files.contentsOfDirectory(atPath: original.file(folder)).map({ folder + $0 }) {
                     var status = stat()
                     guard stat(original.file(name), &status) == 0, status.st_mode & S_IFMT == S_IFREG else { continue }
-                    try Self.copy(original.file(name), size: status.st_size, to: copy.file(name))
+                    try Self.copy(original.file(name), size: status.st_size, to: copy.file(name), skipsUnreadable)
                 }
             }
         } catch {
             throw ConfigurationError(
-                "cannot copy \(original.path) to \(copy.path): check that you can read it, or set TMPDIR to a directory with more space"
+                "cannot copy \(original.path) to \(copy.path): check the disk and that you can read it, or set TMPDIR to a directory with more space"
             )
         }
         do { return try body(copy) } catch {
@@ -127,15 +129,16 @@ extension ControllerConfiguration {
         }
     }
 
-    /// Copies a file, with zeros in place of the blocks that the disk cannot read.
-    private static func copy(_ path: String, size: Int, to target: String) throws {
+    private static func copy(_ path: String, size: Int, to target: String, _ skipsUnreadable: Bool) throws {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { throw CocoaError(.fileReadNoPermission) }
         defer { close(descriptor) }
         var data = Data(capacity: size)
         while data.count < size {
             var block = [UInt8](repeating: 0, count: min(size - data.count, 4_096))
-            _ = pread(descriptor, &block, block.count, data.count)
+            guard pread(descriptor, &block, block.count, data.count) >= 0 || skipsUnreadable else {
+                throw CocoaError(.fileReadUnknown)
+            }
             data += block
         }
         try data.write(to: URL(filePath: target))

@@ -47,9 +47,11 @@ final class CommitCountFile: Sendable {
         let path = Self.path(of: log)
         let descriptor = open(path, O_RDWR | O_CLOEXEC)
         guard descriptor >= 0 else { throw errno == ENOENT ? .corrupt(log, "\(path) is missing") : .permission(path) }
+        var hasFailedRead = false
         let counts = (0..<Self.slots).compactMap { slot -> (count: UInt64, slot: Int)? in
             var bytes = Self.encode(0)
             let length = pread(descriptor, &bytes, bytes.count, slot * Self.slotBytes)
+            if length < 0 { hasFailedRead = true }
             let count = bytes.prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
             return length == bytes.count && bytes == Self.encode(count) ? (count, slot) : nil
         }
@@ -57,7 +59,8 @@ final class CommitCountFile: Sendable {
         // on the disk yet.
         guard let newest = counts.max(by: <), fdatasync(descriptor) == 0 else {
             close(descriptor)
-            throw counts.isEmpty ? .corrupt(log, "\(path) is not valid") : .unwritable(path)
+            guard counts.isEmpty else { throw .unwritable(path) }
+            throw hasFailedRead ? .unreadable(path) : .corrupt(log, "\(path) is not valid")
         }
         (self.path, self.descriptor, self.initialCount) = (path, descriptor, newest.count)
         self.state = Locked(State(slot: (newest.slot + 1) % Self.slots))

@@ -1,10 +1,12 @@
 import Glibc
+import HoldfastUtilities
 
 /// Checks, renames and removes the file of a log while it is not open in SQLite.
 ///
 /// SQLite reports most problems with a path as "unable to open". These checks report each problem with its own message.
 enum LogFile {
-    static func exists(_ path: String) -> Bool { access(path, F_OK) == 0 }
+    /// Also true if the disk does not answer, so that a failed read never counts as a lost file.
+    static func exists(_ path: String) -> Bool { !isMissing(path: path) }
 
     static func isEmpty(_ path: String) -> Bool {
         var status = stat()
@@ -13,8 +15,7 @@ enum LogFile {
 
     static func requireDirectory(of path: String) throws(LogStoreError) {
         let directory = Self.directory(of: path)
-        var status = stat()
-        guard stat(directory, &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
+        guard Self.exists("\(directory)/") else {
             throw LogStoreError(
                 .missingDirectory,
                 "the directory \(directory) does not exist: create it, or correct data-directory"

@@ -96,6 +96,23 @@ package struct LogStoreError: Error, Sendable, CustomStringConvertible {
         )
     }
 
+    static func unreadable(_ path: String, cause: (any Error)? = nil) -> LogStoreError {
+        LogStoreError(
+            .ioFailed,
+            "the log \(path) cannot be read or written: check the disk. The controller continues when the disk works again. "
+                + "If the disk is broken, replace it; see 'Replace a lost disk' in maintenance.md",
+            cause: cause
+        )
+    }
+
+    /// Converts an error that has occurred while `connection` was used.
+    ///
+    /// SQLite reports a read that has failed with `EIO` as damage. But only bytes that were read can prove damage.
+    static func translating(_ error: any Error, path: String, of connection: SQLiteConnection) -> LogStoreError {
+        let error = Self.translating(error, path: path)
+        return [.corrupt, .notALog].contains(error.code) && connection.hasFileError ? .unreadable(path) : error
+    }
+
     /// Converts any error to a `LogStoreError`. Most of these errors come from SQLite.
     static func translating(_ error: any Error, path: String) -> LogStoreError {
         if let error = error as? LogStoreError { return error }
@@ -123,12 +140,7 @@ package struct LogStoreError: Error, Sendable, CustomStringConvertible {
             // file has different tables.
             return .corrupt(path, "its tables are not as they were created", cause: error)
         case SQLITE_MISUSE: return LogStoreError(.closed, "the log \(path) is closed", cause: error)
-        default:
-            return LogStoreError(
-                .ioFailed,
-                "the log \(path) cannot be read or written: check the disk",
-                cause: error
-            )
+        default: return .unreadable(path, cause: error)
         }
     }
 }

@@ -78,6 +78,9 @@ final class SQLiteConnection {
         try self.check(sqlite3_close(self.handle.take()))
     }
 
+    /// Whether the system has failed to read or write one of the files since they were opened.
+    var hasFileError: Bool { self.handle.map { holdfast_sqlite_file_error($0) != 0 } ?? false }
+
     /// Runs one or more statements without arguments. Each call compiles them again.
     func execute(_ sql: String) throws { try self.check(sqlite3_exec(self.handle, sql, nil, nil, nil)) }
 

@@ -17,6 +17,18 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
 
     private init(path: String, clusterID: String, serverID: ServerID, isNew: Bool) throws {
         let connection = try SQLiteConnection(path: path)
+        let database = LogDatabase(database: connection, path: path)
+        do {
+            try Self.configure(connection, serverID: serverID, isNew: isNew)
+            self.commits = isNew ? nil : try Self.verify(database, clusterID: clusterID, serverID: serverID)
+        } catch {
+            throw LogStoreError.translating(error, path: path, of: connection)
+        }
+        self.path = path
+        self.connection = Locked(connection)
+    }
+
+    private static func configure(_ connection: SQLiteConnection, serverID: ServerID, isNew: Bool) throws {
         // Do not allow other processes to read or write the log. SQLite then also needs no file for shared memory.
         try connection.execute("PRAGMA locking_mode = EXCLUSIVE")
         // Use pages of 1 KiB, as a compromise. Larger pages would wear out the disk, because each commit writes at
@@ -39,10 +51,6 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
         try connection.execute(
             "PRAGMA wal_autocheckpoint = \(checkpointBytes / pageSize); PRAGMA journal_size_limit = 67108864"
         )
-        let database = LogDatabase(database: connection, path: path)
-        self.commits = isNew ? nil : try Self.verify(database, clusterID: clusterID, serverID: serverID)
-        self.path = path
-        self.connection = Locked(connection)
     }
 
     /// Checks an existing log, and opens the file that counts its transactions.
@@ -184,10 +192,10 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
     }
 
     private func perform<Value: Sendable>(_ body: (LogDatabase) throws -> Value) throws(LogStoreError) -> Value {
-        do {
-            return try self.connection.withLock { try body(LogDatabase(database: $0, path: self.path)) }
-        } catch {
-            throw .translating(error, path: self.path)
+        try self.connection.withLock { connection throws(LogStoreError) in
+            do { return try body(LogDatabase(database: connection, path: self.path)) } catch {
+                throw .translating(error, path: self.path, of: connection)
+            }
         }
     }
 }

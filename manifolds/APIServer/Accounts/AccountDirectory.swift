@@ -176,13 +176,16 @@ final class AccountDirectory: Sendable {
     /// the latest changes of the accounts only once there is a leader. Until then, the controller would use outdated
     /// accounts and accept tokens that have been revoked.
     func load(from file: String) throws {
-        guard FileManager.default.fileExists(atPath: file) else { return }
+        guard !isMissing(path: file) else { return }
+        guard let data = FileManager.default.contents(atPath: file) else {
+            throw IdentityError(.inaccessible, "cannot read \(file): check the disk, and its owner and permissions")
+        }
         do {
-            self.update(try JSONDecoder().decode(AccountTable.self, from: Data(contentsOf: URL(filePath: file))))
+            self.update(try JSONDecoder().decode(AccountTable.self, from: data))
         } catch {
             throw IdentityError(
                 .malformed,
-                "cannot read \(file): check its owner, or copy it from another controller. A single controller can do without it",
+                "\(file) is damaged: copy it from another controller. A single controller can do without it",
                 cause: error
             )
         }

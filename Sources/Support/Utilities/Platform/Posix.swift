@@ -86,3 +86,9 @@ package let hasProcessIDOne = getpid() == 1
 package func exitProcess(_ status: Int32) -> Never { exit(status) }
 
 package func exitProcessImmediately(_ status: Int32) -> Never { _exit(status) }
+
+// MARK: Files
+
+/// Whether it is certain that nothing exists at `path`. False if the system cannot tell, for example because the disk
+/// does not answer. A read of the file then reports the error.
+package func isMissing(path: String) -> Bool { access(path, F_OK) != 0 && (errno == ENOENT || errno == ENOTDIR) }
