@@ -59,6 +59,7 @@ package struct NotifySocket {
                 bind(descriptor, $0.bindMemory(to: sockaddr.self).baseAddress, socklen_t($0.count))
             }
             if result == 0, chmod(path, 0o666) == 0, chmod(directory, 0o755) == 0 {
+                protectFromCleaning(String(cString: directory))
                 self.path = path
                 return
             }

@@ -7,7 +7,7 @@ import Testing
         "a stack behaves as its script describes",
         arguments: [
             "example", "commands", "outcomes", "output", "container", "keys", "journal", "leases",
-            "interrupted-job", "one-address-family", "stops", "addresses", "upgrade",
+            "interrupted-job", "one-address-family", "stops", "addresses", "upgrade", "old-files",
         ]
     )
     func script(name: String) async throws {

@@ -1,6 +1,7 @@
 import DependencyEngine
 import FoundationEssentials
 import Glibc
+import HoldfastProcesses
 import HoldfastUtilities
 
 /// A failed start whose cause can go away without a change of the settings. systemd therefore starts the agent again.
@@ -14,6 +15,7 @@ package enum ProcessLock {
 
     /// Locks the agent's state directory against a second agent. Does nothing if the agent cannot write there.
     package static func acquire(directory: String) async throws {
+        protectFromCleaning(directory)
         do { try await Self.acquire("\(directory)/agent.lock", for: directory) } catch is ConfigurationError {}
     }
 

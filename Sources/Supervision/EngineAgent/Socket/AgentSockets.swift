@@ -1,6 +1,7 @@
 import DependencyEngine
 import FoundationEssentials
 package import Glibc
+import HoldfastProcesses
 
 /// Locates the control sockets of all running copies of one agent program.
 ///
@@ -65,7 +66,9 @@ package struct AgentSockets {
         }
         for directory in self.directories() {
             mkdir(directory, 0o700)
-            if Self.isPrivate(directory) { return ("\(directory)/\(name).socket", true) }
+            guard Self.isPrivate(directory) else { continue }
+            protectFromCleaning(directory)
+            return ("\(directory)/\(name).socket", true)
         }
         throw ConfigurationError("cannot create a private directory in /tmp or /dev/shm: use --socket")
     }
