@@ -35,7 +35,9 @@ package final class CertificateStore: Sendable {
     package func refresh(now: Date) throws(IdentityError) {
         guard self.files != nil else { return }
         try self.change(now: now) { _ in [:] }
-        guard IdentityFiles.isDue(self.current.own.expiry, now: now), self.canRenew else { return }
+        let (own, issuer) = (self.current.own, self.current.issuer)
+        let isEarly = IdentityFiles.isEarly(start: own.start, issuerStart: issuer.start, now: now)
+        guard isEarly || IdentityFiles.isDue(own.expiry, now: now), self.canRenew else { return }
         try self.replaceKey(now: now)
     }
 

@@ -10,10 +10,12 @@ package struct Certificates: Sendable {
         /// The SHA-256 hash of the certificate, in hexadecimal digits.
         package var fingerprint: String
         package var expiry: Date
+        var start: Date
 
         fileprivate init(_ certificate: Certificate) {
             self.fingerprint = certificate.fingerprint
             self.expiry = certificate.notAfter
+            self.start = certificate.notBefore
         }
     }
 

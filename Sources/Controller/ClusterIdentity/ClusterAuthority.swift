@@ -68,9 +68,7 @@ package struct ClusterAuthority: Sendable {
         let certificate = try Certificate(
             name: "controller-\(controller.id)",
             key: key,
-            // Backdate the certificate to the start of the authority's validity. Otherwise a machine whose clock is
-            // behind would reject it as not yet valid.
-            validity: min(issuer.notBefore, now)...now + lifetime,
+            validity: min(max(issuer.notBefore, now - Self.longestBackdating), now)...now + lifetime,
             issuer: issuer,
             issuerKey: try PrivateKey(pem: self.pem.privateKey),
             extensions: [
@@ -84,6 +82,9 @@ package struct ClusterAuthority: Sendable {
     }
 
     package static let year: TimeInterval = 365 * 86_400
+    /// A certificate is backdated, so that a machine whose clock is behind accepts it. This time is limited, because
+    /// macOS and iOS reject a server's certificate that is valid for more than 825 days.
+    private static let longestBackdating: TimeInterval = 450 * 86_400
 }
 
 /// Identifies a controller in its certificate: `holdfast://CLUSTER/controller/ID`.

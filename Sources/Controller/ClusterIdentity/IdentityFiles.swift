@@ -57,7 +57,8 @@ package struct IdentityFiles: Sendable, Hashable {
     package func load(now: Date = Date()) throws(IdentityError) -> ControllerIdentity {
         try self.finishReplacing()
         let cluster = try self.readDescription()
-        if let old = try? Certificate(pem: self.read(self.certificate)), old.notAfter < now,
+        if let old = try? Certificate(pem: self.read(self.certificate)),
+            old.notAfter < now || self.isEarly(old, now: now),
             (try? ControllerURI(of: old))?.controllerID == cluster.controllerID,
             let renewed = try? self.issue(to: cluster, by: self.signer(of: cluster), now: now)
         {
@@ -118,6 +119,14 @@ package struct IdentityFiles: Sendable, Hashable {
 
     /// Whether a certificate with this expiry should be renewed. That is the case in the last third of its lifetime.
     static func isDue(_ expiry: Date, now: Date) -> Bool { expiry < now + ClusterAuthority.year / 3 }
+
+    /// Whether a certificate was issued while the clock was far ahead: it is not valid yet, although its issuer is.
+    static func isEarly(start: Date, issuerStart: Date, now: Date) -> Bool { issuerStart <= now && now < start }
+
+    private func isEarly(_ certificate: Certificate, now: Date) -> Bool {
+        let issuer = try? Certificate.all(in: self.read(self.authority)).first(where: certificate.isSigned)
+        return issuer.map { Self.isEarly(start: certificate.notBefore, issuerStart: $0.notBefore, now: now) } ?? false
+    }
 
     /// Returns the trusted certificate authority whose private key is in the file at the path `key`. The default path
     /// is `authorityKey`.

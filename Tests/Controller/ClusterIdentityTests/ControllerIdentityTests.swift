@@ -107,6 +107,15 @@ import Testing
         }
     }
 
+    @Test("a certificate that was issued while the clock was years ahead is replaced", arguments: [false, true])
+    func clockFarAhead(restarts: Bool) throws {
+        try self.withRenewableFiles { files in
+            var store = try files.load(now: Date() + 1_500 * 86_400).certificates
+            if restarts { store = try files.load().certificates } else { try store.refresh(now: Date()) }
+            #expect(store.current.own.expiry < Date() + 366 * 86_400)
+        }
+    }
+
     @Test(
         "a certificate that has expired while the controller was stopped is renewed, but only with the authority's key"
     )
@@ -211,5 +220,15 @@ import Testing
             try ClusterDescription(clusterID: "c", controllerID: 1, model: "m", controllers: controllers, accounts: [])
                 .validate()
         }
+    }
+
+    @Test("a certificate is valid for less than 825 days, however old its authority is", arguments: [10.0, 500, 5_000])
+    func backdating(age: Double) throws {
+        let (now, day) = (Date(timeIntervalSince1970: 1_800_000_000), 86_400.0)
+        let authority = try ClusterAuthority(clusterID: "c", now: now - age * day)
+        let issued = try authority.issue(to: Self.controllers[0], now: now)
+        let certificate = try NIOSSLCertificate(bytes: Array(issued.certificate.utf8), format: .pem)
+        let days = Double(certificate.notValidAfter - certificate.notValidBefore) / day
+        #expect(days.rounded() == 365 + min(age, 450))
     }
 }
