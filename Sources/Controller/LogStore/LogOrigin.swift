@@ -8,12 +8,18 @@ import HoldfastConsensus
 ///
 /// The origin is stored next to the log. All functions block the calling thread.
 package struct LogOrigin: Codable {
-    private struct FileIdentity: Codable, Equatable {
+    private struct FileIdentity: Codable {
         var inode: UInt64 = 0
+        /// The creation time, or 0 if the system reports none.
         var birth: UInt64 = 0
 
         init(_ path: String) throws(LogStoreError) {
             guard holdfast_file_identity(path, &self.inode, &self.birth) == 0 else { throw .permission(path) }
+        }
+
+        /// Compares the creation times only if both are known, because a driver can begin or cease to report them.
+        func isSameFile(as other: Self) -> Bool {
+            self.inode == other.inode && (self.birth == other.birth || self.birth == 0 || other.birth == 0)
         }
     }
 
@@ -57,7 +63,8 @@ package struct LogOrigin: Codable {
     /// Throws an error with the code `copied` if the log is not the file that the controller has used before.
     package static func check(_ log: String) throws(LogStoreError) {
         guard LogFile.exists(log), let stored = try Self.load(of: log) else { return }
-        guard try (FileIdentity(log), FileIdentity(Self.path(of: log))) != (stored.log, stored.own) else { return }
+        let (current, own) = try (FileIdentity(log), FileIdentity(Self.path(of: log)))
+        if current.isSameFile(as: stored.log), own.isSameFile(as: stored.own) { return }
         throw LogStoreError(
             .copied,
             "the log \(log) is a copy: if you moved it while the controller was stopped, run 'holdfastd adopt --config FILE'. If it is a backup, "
