@@ -7,6 +7,7 @@ import HoldfastUtilities
 package struct ProcessMetrics: Sendable {
     /// The start of the process, in seconds since 1970.
     private let startTime = Self.startedAt()
+    private let descriptors = OpenDescriptors()
 
     package init() {}
 
@@ -24,7 +25,7 @@ package struct ProcessMetrics: Sendable {
                 memory.map { [MetricSample(count: $0.virtual)] } ?? []
             },
             build.family("open_fds", .gauge, "Open file descriptors.") {
-                Self.openDescriptors().map { [MetricSample(count: $0)] } ?? []
+                self.descriptors.count(now: .sinceBoot()).map { [MetricSample(count: $0)] } ?? []
             },
             build.family("max_fds", .gauge, "The maximum number of open file descriptors.") {
                 Self.descriptorLimit().map { [MetricSample(real: $0)] } ?? []
@@ -43,16 +44,6 @@ package struct ProcessMetrics: Sendable {
         let fields = Self.text(of: "/proc/self/statm").split(separator: " ")
         guard fields.count > 1, let virtual = Int(fields[0]), let resident = Int(fields[1]) else { return nil }
         return (virtual * Int(getpagesize()), resident * Int(getpagesize()))
-    }
-
-    /// Returns the number of open file descriptors, or `nil` if the kernel is older than Linux 6.2.
-    ///
-    /// Newer kernels report this number as the size of the directory `/proc/self/fd`. Older ones report the size 0.
-    /// Counting the files in the directory instead would take too long with thousands of connections.
-    private static func openDescriptors() -> Int? {
-        var status = stat()
-        guard stat("/proc/self/fd", &status) == 0, status.st_size > 0 else { return nil }
-        return Int(status.st_size)
     }
 
     private static func descriptorLimit() -> Double? {
