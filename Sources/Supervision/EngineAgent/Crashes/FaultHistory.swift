@@ -16,6 +16,9 @@ package struct FaultHistory: Sendable {
     private let record = Locked(FaultRecord())
     /// The content of the file. It has its own lock, so that the engine never waits for the disk.
     private let saved = Locked(FaultRecord())
+    /// Whether the file may exist, but could not be read. It is then unknown which workers must stay parked. So all
+    /// quarantinable workers begin as parked, and the file is not overwritten.
+    private let isUnknown: Bool
 
     /// Reads the files `faults.json` and `last-crash` in `directory`, and begins to record crashes. Call this once,
     /// before installing manifolds.
@@ -27,9 +30,14 @@ package struct FaultHistory: Sendable {
         do {
             let record = try JSONDecoder().decode(FaultRecord.self, from: Data(contentsOf: self.file))
             for copy in [self.record, self.saved] { copy.withLock { $0 = record } }
+            self.isUnknown = false
         } catch {
-            if access(self.file.path, F_OK) == 0 {
-                logger.error("ignoring \(self.file.path), so no worker stays parked: \(error.readableText)")
+            self.isUnknown = !isMissing(path: self.file.path)
+            if self.isUnknown {
+                let cause = error is DecodingError ? "it is damaged" : error.readableText
+                logger.error(
+                    "cannot read \(self.file.path) (\(cause)), so it is unknown what must stay stopped: repair the file, or delete it to start everything. Then restart the agent"
+                )
             }
         }
         self.readCrash(from: "\(directory)/last-crash")
@@ -39,11 +47,15 @@ package struct FaultHistory: Sendable {
 
     var current: FaultRecord { self.record.withLock { $0 } }
 
-    /// Changes the record, and blocks until it is saved. Logs an error and returns false if that fails.
+    /// Changes the record, and blocks until it is saved. Returns false if that fails, and the log then says why.
     @discardableResult
     func update(_ change: (inout FaultRecord) -> Void) -> Bool {
         self.saved.withLock { saved in
             self.record.withLock(change)
+            guard !self.isUnknown else {
+                self.logger.error("cannot save the change: repair or delete \(self.file.path), and restart the agent")
+                return false
+            }
             guard self.current != saved else { return true }
             do {
                 try JSONEncoder().encode(self.current).write(to: self.file, options: .atomic)
@@ -99,6 +111,10 @@ package struct FaultHistory: Sendable {
     }
 
     @Sendable private func parkReason(of worker: String, plugin: String?) -> String? {
+        // Do not park a whole prefix, because it can contain workers that are not quarantinable.
+        if self.isUnknown, !worker.hasSuffix("/") {
+            return "may have been \(self.wording.parkedText): repair or delete \(self.file.path), and restart the agent"
+        }
         let quarantine = self.current.quarantineReason(of: worker, plugin: plugin)
         guard
             let reason = quarantine
