@@ -21,7 +21,9 @@ struct Backup {
             throw ConfigurationError("\(path) is not a backup: name a file that 'holdfast backup' has written")
         }
         self.header = header
-        do { self.state = try LeaseState(decoding: Array(file.dropFirst(header.line.utf8.count))) } catch {
+        do {
+            self.state = try file.dropFirst(header.line.utf8.count).withUnsafeBytes(LeaseState.init(decodingInPlace:))
+        } catch let error as LeaseCodecError {
             let remedy =
                 error.code == .unknownVersion
                 ? "restore it with the release that wrote it, and then upgrade" : "use another backup"

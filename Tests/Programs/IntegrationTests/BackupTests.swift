@@ -141,4 +141,22 @@ import Testing
             )
         }
     }
+
+    @Test("an invalid backup is refused without a copy in memory, and so is one above the size limit")
+    func largeFile() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                holdfast backup backup
+                restore() { prlimit --data=$((200 << 20)) holdfastd restore backup --yes --directory new --controller 1=h:1; }
+                truncate -s 256M backup
+                if restore 2>errors; then false; fi
+                grep 'use another backup' errors
+                truncate -s $(((1 << 30) + 1)) backup
+                if restore 2>errors; then false; fi
+                grep 'is not a backup' errors
+                """
+            )
+        }
+    }
 }

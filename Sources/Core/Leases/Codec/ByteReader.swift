@@ -2,7 +2,7 @@
 /// written the data.
 ///
 /// Damaged data is harmless: a wrong length or count cannot make the reader read past the end or allocate too much
-/// memory. A reader does not copy the bytes, so use it only inside the closure that is passed to `read`.
+/// memory. A reader does not copy the bytes, so use it only while they are valid.
 struct ByteReader {
     let bytes: UnsafeRawBufferPointer
     private(set) var offset: Int
@@ -17,16 +17,15 @@ struct ByteReader {
         _ body: (inout ByteReader) throws(LeaseCodecError) -> Value
     ) throws(LeaseCodecError) -> Value {
         try bytes.withUnsafeBufferPointer { all throws(LeaseCodecError) in
-            let end = min(max(end ?? all.count, 0), all.count)
-            var reader = ByteReader(bytes: UnsafeRawBufferPointer(all), offset: min(max(offset, 0), end), end: end)
+            var reader = ByteReader(bytes: UnsafeRawBufferPointer(all), from: offset, to: end ?? all.count)
             return try body(&reader)
         }
     }
 
-    private init(bytes: UnsafeRawBufferPointer, offset: Int, end: Int) {
+    init(bytes: UnsafeRawBufferPointer, from offset: Int = 0, to end: Int) {
         self.bytes = bytes
-        self.offset = offset
-        self.end = end
+        self.end = min(max(end, 0), bytes.count)
+        self.offset = min(max(offset, 0), self.end)
     }
 
     var remaining: Int { self.end - self.offset }

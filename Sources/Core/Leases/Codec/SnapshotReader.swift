@@ -7,21 +7,23 @@ extension LeaseState {
     /// Throws an error if the data is damaged, or if `encodedSnapshot` cannot have written it. Encoding the decoded
     /// state again returns exactly the same bytes.
     package init(decoding bytes: [UInt8]) throws(LeaseCodecError) {
-        let body = bytes.count - SnapshotReader.checksumBytes
-        self = try ByteReader.read(bytes, to: body) { bytesReader throws(LeaseCodecError) in
-            // Check the version before the checksum, so that an unknown version is not reported as damage.
-            let version = try bytesReader.header(
-                Self.snapshotMagic,
-                versions: FormatVersion.readableLeaseSnapshots,
-                "snapshot"
-            )
-            let checksum = bytesReader.bytes.loadUnaligned(fromByteOffset: body, as: UInt64.self)
-            guard Self.snapshotChecksum(of: bytes[..<body]) == UInt64(littleEndian: checksum) else {
-                throw LeaseCodecError(.damaged, field: "checksum", offset: body)
-            }
-            var reader = SnapshotReader(bytes: bytesReader, version: version)
-            return try reader.state()
+        self = try bytes.withUnsafeBufferPointer { all throws(LeaseCodecError) in
+            try LeaseState(decodingInPlace: UnsafeRawBufferPointer(all))
         }
+    }
+
+    /// Reads a snapshot without copying it, for example from a mapped file.
+    package init(decodingInPlace bytes: UnsafeRawBufferPointer) throws(LeaseCodecError) {
+        let body = bytes.count - SnapshotReader.checksumBytes
+        var start = ByteReader(bytes: bytes, to: body)
+        // Check the version before the checksum, so that an unknown version is not reported as damage.
+        let version = try start.header(Self.snapshotMagic, versions: FormatVersion.readableLeaseSnapshots, "snapshot")
+        let checksum = UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: body, as: UInt64.self))
+        guard Self.snapshotChecksum(of: UnsafeRawBufferPointer(rebasing: bytes[..<body])) == checksum else {
+            throw LeaseCodecError(.damaged, field: "checksum", offset: body)
+        }
+        var reader = SnapshotReader(bytes: start, version: version)
+        self = try reader.state()
     }
 }
 

@@ -81,13 +81,13 @@ extension LeaseState {
         self.accounts.encodeOldTokens(into: &bytes)
         bytes.append(varint: self.cursorBase)
         bytes.append(word: self.salt)
-        bytes.append(word: Self.snapshotChecksum(of: bytes[...]))
+        bytes.append(word: bytes.withUnsafeBytes(Self.snapshotChecksum))
         return bytes
     }
 
-    static func snapshotChecksum(of bytes: ArraySlice<UInt8>) -> UInt64 {
+    static func snapshotChecksum(of bytes: UnsafeRawBufferPointer) -> UInt64 {
         var hash = StableHash()
-        bytes.withUnsafeBytes { hash.combine(bytes: $0) }
+        hash.combine(bytes: bytes)
         return hash.value
     }
 }

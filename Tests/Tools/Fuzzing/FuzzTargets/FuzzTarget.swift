@@ -46,7 +46,7 @@ import HoldfastJSON
                 precondition(state.allLeases.map(\.0) == state.allLeases.map(\.0).sorted(), "the list is not sorted")
             case .snapshots:
                 var snapshot = input
-                snapshot.append(word: LeaseState.snapshotChecksum(of: input[...]))
+                snapshot.append(word: input.withUnsafeBytes(LeaseState.snapshotChecksum))
                 guard var state = try? LeaseState(decoding: snapshot) else { return }
                 _ = try? state.apply(
                     entry: LeaseBatch(clock: state.globalTime.advanced(byMilliseconds: 60_000), operations: [])
