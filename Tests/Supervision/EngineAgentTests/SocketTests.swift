@@ -1,9 +1,13 @@
 import FoundationEssentials
 import Glibc
 import HoldfastAgentCommands
+import HoldfastTestSupport
+import Logging
 import NIOCore
 import NIOPosix
 import Testing
+
+@testable import EngineAgent
 
 @Test("a command does not talk to a socket that another user than the expected one has opened")
 func socketOfOtherUser() async throws {
@@ -16,4 +20,38 @@ func socketOfOtherUser() async throws {
     }
     #expect(error.map { "\($0)" }?.contains("the agent of another user") == true)
     try await listener.close()
+}
+
+/// Serves a socket, and passes its path and some connections that send nothing to `body`.
+private func withIdleConnections(
+    _ count: Int,
+    timeLimit: TimeAmount,
+    _ body: (String, [any Channel]) async throws -> Void
+) async throws {
+    let path = FileManager.default.temporaryDirectory.appending(path: UUID().uuidString).path
+    let socket = EngineSocket(path: path, logger: Logger(label: "test"), timeLimit: timeLimit) { _, _ in Array("7".utf8)
+    }
+    let server = Task { try await socket.serve() }
+    defer { server.cancel() }
+    try await eventually { AgentSockets.isListening(path) }
+    var connections: [any Channel] = []
+    defer { for connection in connections { connection.close(promise: nil) } }
+    let client = ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+    for _ in 0..<count { connections.append(try await client.connect(unixDomainSocketPath: path).get()) }
+    try await body(path, connections)
+}
+
+@Test("idle connections do not delay a command")
+func idleConnections() async throws {
+    try await withIdleConnections(EngineSocket.maximumConnections - 1, timeLimit: .hours(1)) { path, _ in
+        let result = try await callEngine(at: path, "Report", [:])
+        #expect(result == Array("7".utf8))
+    }
+}
+
+@Test("a connection that sends no request in time is closed")
+func idleConnectionEnds() async throws {
+    try await withIdleConnections(1, timeLimit: .milliseconds(1)) { _, connections in
+        try await eventually { !connections[0].isActive }
+    }
 }

@@ -125,7 +125,7 @@ package struct AgentProcess: Sendable {
         let socket = Task(executorPreference: Engine.threads) {
             await keepServing("commands", logger: self.logger) {
                 guard let path = try await agent.socketPath() else { return }
-                try await EngineSocket(path: path, requests: requests, logger: self.logger).serve()
+                try await EngineSocket(path: path, logger: self.logger, call: requests.call).serve()
             }
         }
         await agent.control.engine.runAndExit {

@@ -16,12 +16,17 @@ import NIOPosix
 /// open the socket can send commands.
 struct EngineSocket: Sendable {
     let path: String
-    let requests: AgentRequests
     let logger: Logger
+    /// How long a client may take to send a request, or to read a response. Its connection is then closed.
+    var timeLimit = TimeAmount.seconds(5)
+    /// Returns the JSON result of a call.
+    let call: @Sendable (_ method: String, _ parameters: JSONValue) async throws -> [UInt8]
+    /// Limits the memory for responses. Idle connections do not count.
+    let answers = ConcurrencyLimit(16)
 
     private static let longestLine = 64 * 1_024
     /// The maximum number of connections that are served at the same time. Further clients wait.
-    private static let maximumConnections = 16
+    static let maximumConnections = 256
     /// The limits for parsing the engine's responses. The default limits are too low for long reports.
     private static let responseLimits = JSONLimits(maximumBytes: 64 << 20, maximumDepth: 256)
 
@@ -92,17 +97,26 @@ struct EngineSocket: Sendable {
             try? channel.syncOptions?.setOption(.autoRead, value: true)
             return connection
         }.get()
+        func beginTimeLimit() -> Scheduled<Void> {
+            channel.eventLoop.scheduleTask(in: self.timeLimit) { channel.close(promise: nil) }
+        }
         try await connection.executeThenClose { inbound, _ in
-            var received = ByteBuffer()
+            var (received, limit) = (ByteBuffer(), beginTimeLimit())
+            defer { limit.cancel() }
             for try await bytes in inbound {
                 received.writeImmutableBuffer(bytes)
                 while let length = received.readableBytesView.firstIndex(of: 10).map({ $0 - received.readerIndex }),
                     length <= Self.longestLine, let line = received.readSlice(length: length)
                 {
                     received.moveReaderIndex(forwardBy: 1)
-                    // This write ignores task cancellation, so that the command `stop` still gets its response while
-                    // the agent shuts down.
-                    try await channel.writeAndFlush(ByteBuffer(bytes: await self.response(to: line) + [10]))
+                    limit.cancel()
+                    try await self.answers.run {
+                        let response = ByteBuffer(bytes: await self.response(to: line) + [10])
+                        limit = beginTimeLimit()
+                        // This write ignores task cancellation, so that the command `stop` still gets its response
+                        // while the agent shuts down.
+                        try await channel.writeAndFlush(response)
+                    }
                 }
                 received.discardReadBytes()
                 guard received.readableBytes <= Self.longestLine else { return }
@@ -121,7 +135,7 @@ struct EngineSocket: Sendable {
                     message: "only the facade Engine is available here"
                 )
             }
-            let answer = try await self.requests.call(method, parameters: request["params"] ?? [:])
+            let answer = try await self.call(method, request["params"] ?? [:])
             return JSONValue.object([
                 "request-id": .int(id), "response": try JSONValue.parse(answer, limits: Self.responseLimits),
             ]).serialized
