@@ -47,8 +47,14 @@ extension LeaseManagerWorker {
         )
         .map { LeaseRecord($0.0, $0.1) }
         try self.checkNeeded(until: deadline)
-        let pinned = state.pinnedKeys(namespace: namespace, model: model, prefix: prefix, after: after)
-            .filter { query.search.isEmpty || $0.name.utf8.contains(query.search.utf8) }
+        let pinned = state.pinnedKeys(
+            namespace: namespace,
+            model: model,
+            prefix: prefix,
+            search: query.search,
+            after: after,
+            limit: query.limit
+        )
         guard !pinned.isEmpty else { return held }
         let free = Set(pinned).subtracting(held.map(\.key)).map(LeaseRecord.init(pinned:))
         return Array((held + free).sorted { $0.key < $1.key }.prefix(query.limit))

@@ -100,10 +100,10 @@ import Testing
     }
 }
 
-@Suite struct SortedSlotsTests {
+@Suite struct SortedListTests {
     @Test("slots stay sorted while thousands are added and removed, and a search reads few of them")
     func random() {
-        var (sorted, expected, generator) = (SortedSlots(), Set<Int>(), SeededGenerator(seed: 1))
+        var (sorted, expected, generator) = (SortedList<Int>(), Set<Int>(), SeededGenerator(seed: 1))
         for step in 0..<12_000 {
             let slot = Int.random(in: 0..<4_000, using: &generator)
             if step < 3_000 || step % 20 == 0 {
@@ -128,7 +128,7 @@ import Testing
 
     @Test("consecutive slots are added and removed with few comparisons")
     func consecutive() {
-        var (sorted, comparisons, found) = (SortedSlots(), 0, [Int]())
+        var (sorted, comparisons, found) = (SortedList<Int>(), 0, [Int]())
         for (step, slot) in (Array(0..<2_000) + Array(1..<1_999)).enumerated() {
             let position = sorted.position {
                 comparisons += 1

@@ -96,4 +96,32 @@ import Testing
         )
         #expect(lease == scene.state.lease(key("db")))
     }
+
+    @Test("pages of pinned keys are complete and in order", arguments: [("", ""), ("job-1", ""), ("", "7")])
+    func pinnedPages(prefix: String, search: String) {
+        var (scene, random, pinned) = (Scene(), Seeded(1), Set<LeaseKey>())
+        for _ in 0..<3_000 {
+            let name = "job-\(Int.random(in: 0..<400, using: &random))"
+            let key = key(name, model: random.pick(["m1", "m2"]), namespace: random.pick(["ns1", "ns2"]))
+            let isPinned = random.chance(70)
+            scene.state.table.setPins(isPinned ? ["p"] : [], of: key)
+            if isPinned { pinned.insert(key) } else { pinned.remove(key) }
+        }
+        let expected = pinned.filter {
+            $0.model == "m2" && $0.name.hasPrefix(prefix) && (search.isEmpty || $0.name.contains(search))
+        }.sorted()
+        var listed: [LeaseKey] = []
+        while listed.count < expected.count {
+            let page = scene.state.frozen.pinnedKeys(
+                model: "m2",
+                prefix: prefix,
+                search: search,
+                after: listed.last,
+                limit: 50
+            )
+            #expect(page == Array(expected.dropFirst(listed.count).prefix(50)))
+            listed += expected.dropFirst(listed.count).prefix(50)
+        }
+        #expect(expected.count > 50)
+    }
 }

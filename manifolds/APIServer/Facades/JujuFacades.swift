@@ -143,7 +143,7 @@ extension Leadership {
     static func pinned(_ call: FacadeCall) async throws(RPCFailure) -> RPCResult {
         let state = try await call.services.currentState()
         var result: [JSONObject.Member] = []
-        for key in state.pinnedKeys(namespace: Self.namespace, model: call.model, prefix: "", after: nil).sorted()
+        for key in state.pinnedKeys(namespace: Self.namespace, model: call.model, limit: .max)
         where call.client.role != .agent || key.name == call.caller.application {
             result.append(.init(key: key.name, value: .array(state.pins(key).map(JSONValue.string))))
         }

@@ -92,7 +92,7 @@ extension FacadeCall {
                 throw .tryAgain(Rejection(.tryAgain))
             }
             guard state.list(model: model.uuid, limit: 1).isEmpty,
-                state.pinnedKeys(namespace: nil, model: model.uuid, prefix: "", after: nil).isEmpty
+                state.pinnedKeys(model: model.uuid, limit: 1).isEmpty
             else {
                 throw RPCFailure(
                     code: "refused",

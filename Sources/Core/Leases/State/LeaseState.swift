@@ -250,14 +250,30 @@ package struct FrozenState: Sendable {
     /// Returns the entities that pin a lease; see `LeaseState.pins`.
     package func pins(_ key: LeaseKey) -> [String] { self.state.pins(key) }
 
-    /// Returns the keys that have pins, whether their leases are held or free, in any order. This method reads all pins
-    /// of the model.
-    package func pinnedKeys(namespace: String?, model: String?, prefix: String, after: LeaseKey?) -> [LeaseKey] {
-        let keys = model.map { self.state.table.pinnedKeysByModel[$0] ?? [] } ?? Set(self.state.table.pins.keys)
-        return keys.filter { key in
-            key.isIn(namespace: namespace, model: model) && key.name.utf8.starts(with: prefix.utf8)
-                && after.map { $0 < key } ?? true
+    /// Returns up to `limit` keys that have pins, in order, whether their leases are held or free. The arguments and
+    /// the running time are those of `LeaseState.list`, but `search` applies only to names.
+    package func pinnedKeys(
+        namespace: String? = nil,
+        model: String?,
+        prefix: String = "",
+        search: String = "",
+        after: LeaseKey? = nil,
+        limit: Int
+    ) -> [LeaseKey] {
+        var keys: [LeaseKey] = []
+        let pinned = self.state.table.pinnedKeys
+        for var first in self.state.table.groups.pairs(namespace: namespace, model: model) where keys.count < limit {
+            first.name = prefix
+            let start = max(first, after ?? first)
+            pinned.forEach(from: pinned.position { $0 < start }) { key in
+                guard key.hasSameNamespaceAndModel(as: first), key.name.utf8.starts(with: prefix.utf8) else {
+                    return false
+                }
+                if key != after, search.isEmpty || key.name.utf8.contains(search.utf8) { keys.append(key) }
+                return keys.count < limit
+            }
         }
+        return keys
     }
 
     /// Encodes the whole state as a snapshot; see `LeaseState.encodedSnapshot`.

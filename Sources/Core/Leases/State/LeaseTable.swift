@@ -92,7 +92,8 @@ struct LeaseTable: Sendable {
     /// The entities that pin each lease, sorted by their UTF-8 bytes. A lease can also be pinned while it is free. The
     /// pins then apply as soon as it has a holder.
     private(set) var pins: [LeaseKey: [String]] = [:]
-    private(set) var pinnedKeysByModel: [String: Set<LeaseKey>] = [:]
+    /// The keys of `pins`.
+    private(set) var pinnedKeys = SortedList<LeaseKey>()
     /// The number of pins of all leases together.
     private(set) var pinCount = 0
     /// The slots of unconfirmed leases. A lease is unconfirmed if it was granted to a waiting candidate, and that
@@ -105,7 +106,7 @@ struct LeaseTable: Sendable {
     /// The sessions that have ended but may still contain leases.
     private(set) var endingSessions = Heap<EndingSession>()
     var candidates = CandidateTable()
-    private var sorted = SortedSlots()
+    private var sorted = SortedList<UInt32>()
     private var slotsByKey = HashIndex(parts: 256)
     private var expiries = ExpiryQueue()
     private var firstFree = Self.noSlot
@@ -124,10 +125,10 @@ struct LeaseTable: Sendable {
     /// Returns the position in `sorted` at which a lease is stored, or must be inserted. `group` is the number that
     /// `NamespaceModelTable` has assigned to the key's namespace and model. It can be nil, but passing it makes the
     /// search faster.
-    private func position(of key: LeaseKey, group: UInt32?) -> SortedSlots.Position {
+    private func position(of key: LeaseKey, group: UInt32?) -> SortedList<UInt32>.Position {
         key.name.withBytes { name in
             self.sorted.position { slot in
-                let lease = self.leases[slot]
+                let lease = self.leases[Int(slot)]
                 if lease.group != group, !self.groups.keys[Int(lease.group)].hasSameNamespaceAndModel(as: key) {
                     return self.groups.keys[Int(lease.group)] < key
                 }
@@ -138,7 +139,7 @@ struct LeaseTable: Sendable {
 
     /// Calls `body` with the slots in the order of their keys, beginning at `first`, until `body` returns false.
     func forEach(from first: LeaseKey, _ body: (Int) -> Bool) {
-        self.sorted.forEach(from: self.position(of: first, group: nil), body)
+        self.sorted.forEach(from: self.position(of: first, group: nil)) { body(Int($0)) }
     }
 
     func key(_ slot: Int) -> LeaseKey {
@@ -212,7 +213,7 @@ struct LeaseTable: Sendable {
         }
         if !new.isConfirmed { self.unconfirmed.insert(slot) }
         self.slotsByKey.insert(slot, hash: key.indexHash)
-        self.sorted.insert(slot, at: self.position(of: key, group: lease.group))
+        self.sorted.insert(UInt32(slot), at: self.position(of: key, group: lease.group))
         self.changeCounts(by: 1, key, holder)
         if case .session(let session) = new.end {
             if self.sessions[session] == nil { self.setVersion(self.leases[session].token, ofSession: session) }
@@ -248,7 +249,7 @@ struct LeaseTable: Sendable {
         if let session = lease.session { self.sessions[session]?.leaseRemoved() }
         self.changeCounts(by: -1, key, self.holder(slot))
         self.sorted.remove(
-            at: self.sorted.positionNearLastChange(of: slot) ?? self.position(of: key, group: lease.group)
+            at: self.sorted.positionNearLastChange(of: UInt32(slot)) ?? self.position(of: key, group: lease.group)
         )
         self.unconfirmed.remove(slot)
         self.names.remove(at: lease.names)
@@ -399,13 +400,13 @@ struct LeaseTable: Sendable {
             self.usage.add(usage, for: entity, model: key.model)
         }
         if old.isEmpty != entities.isEmpty {
+            let position = self.pinnedKeys.position { $0 < key }
             if entities.isEmpty {
                 if let group = self.groups.number(of: key) { self.groups.release(group) }
-                self.pinnedKeysByModel[key.model]?.remove(key)
-                if self.pinnedKeysByModel[key.model] == [] { self.pinnedKeysByModel[key.model] = nil }
+                self.pinnedKeys.remove(at: position)
             } else {
                 _ = self.groups.use(key)
-                self.pinnedKeysByModel[key.model, default: []].insert(key)
+                self.pinnedKeys.insert(key, at: position)
             }
         }
         guard let slot = self.slot(of: key) else { return }
