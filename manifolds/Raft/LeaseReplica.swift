@@ -119,7 +119,7 @@ struct LeaseMachine: ReplicatedStateMachine {
         }
     }
 
-    func isAwaited(_ output: Output) -> Bool { output.events.containsHandover }
+    func isAwaited(_ output: Output, isLatest: Bool) -> Bool { output.events.areAwaited(isLatest: isLatest) }
 
     func restored(from data: [UInt8]) throws -> LeaseState {
         do {

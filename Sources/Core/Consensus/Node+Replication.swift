@@ -188,7 +188,9 @@ extension Node {
                     let output = try self.machine.apply(entry.payload, needsResults: isProposed)
                     let tag = isProposed ? self.proposals.removeFirst().tag : nil
                     self.actions.append(.applied(index: index, tag: tag, output))
-                    if isProposed, self.machine.isAwaited(output) { self.announcementTime = now }
+                    if isProposed, self.machine.isAwaited(output, isLatest: self.proposals.isEmpty) {
+                        self.announcementTime = now
+                    }
                 } catch {
                     self.halt("Entry \(index) cannot be read: \(error)", isRetryable: false)
                     return

@@ -18,7 +18,9 @@ package protocol ReplicatedStateMachine: Sendable {
     mutating func apply(_ payload: [UInt8], needsResults: Bool) throws(UnknownFormat) -> Output
     /// Whether clients of other controllers are waiting for this output. If so, the leader immediately tells the
     /// followers that the command is committed.
-    func isAwaited(_ output: Output) -> Bool
+    ///
+    /// - Parameter isLatest: whether no later command has been proposed. Otherwise, more messages follow soon.
+    func isAwaited(_ output: Output, isLatest: Bool) -> Bool
     /// Decodes a snapshot without changing the current state. Throws `UnknownFormat` if only another release can read
     /// the snapshot.
     func restored(from data: [UInt8]) throws -> Restored

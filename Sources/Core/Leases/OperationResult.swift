@@ -140,9 +140,13 @@ package enum LeaseEvent: Hashable, Sendable {
 }
 
 extension [LeaseEvent] {
+    /// Whether followers must learn of these events at once, for their watchers. If later log entries are in flight,
+    /// only a hand-over is worth an extra message.
+    package func areAwaited(isLatest: Bool) -> Bool { isLatest ? !self.isEmpty : self.containsHandover }
+
     /// Whether these events show a lease passing directly from one holder to the next. This happens if a candidate was
     /// waiting for the lease.
-    package var containsHandover: Bool {
+    private var containsHandover: Bool {
         zip(self, self.dropFirst()).contains { if case .claimed(let key, _, _) = $1 { key == $0.key } else { false } }
     }
 }

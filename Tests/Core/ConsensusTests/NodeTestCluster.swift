@@ -19,7 +19,7 @@ struct RecordingMachine: ReplicatedStateMachine {
 
     /// Reports that a client waits for the result if the last applied command is `[253]`. Tests use this command to
     /// simulate a waiting client.
-    func isAwaited(_ output: Int) -> Bool { self.commands.last == [253] }
+    func isAwaited(_ output: Int, isLatest: Bool) -> Bool { isLatest && self.commands.last == [253] }
 
     func encodedSnapshot() -> [UInt8] { [42] + self.commands.flatMap { [UInt8($0.count)] + $0 } }
 

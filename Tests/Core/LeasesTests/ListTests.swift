@@ -124,4 +124,12 @@ import Testing
         }
         #expect(expected.count > 50)
     }
+
+    @Test("watchers are told of each change at once, but of only a hand-over while later entries are in flight")
+    func awaitedEvents() {
+        let claim = LeaseEvent.claimed(key("db"), holder: "y", token: FencingToken(2))
+        let handover = [.revoked(key("db"), holder: "x", token: FencingToken(1)), claim]
+        #expect([[], [claim], handover].map { $0.areAwaited(isLatest: true) } == [false, true, true])
+        #expect([[], [claim], handover].map { $0.areAwaited(isLatest: false) } == [false, false, true])
+    }
 }

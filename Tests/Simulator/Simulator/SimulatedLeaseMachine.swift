@@ -31,7 +31,7 @@ package struct SimulatedLeaseMachine: ReplicatedStateMachine {
         }
     }
 
-    package func isAwaited(_ output: Output) -> Bool { output.events.containsHandover }
+    package func isAwaited(_ output: Output, isLatest: Bool) -> Bool { output.events.areAwaited(isLatest: isLatest) }
 
     package func encodedSnapshot() -> [UInt8] { self.state.encodedSnapshot() }
 
