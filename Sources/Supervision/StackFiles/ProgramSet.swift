@@ -8,6 +8,11 @@ package struct ProgramSet {
     /// The names that a program may need: those of all programs, and of the agent's other workers.
     private let workers: Set<String>
     private let hasCluster: Bool
+    /// For each program, the programs whose leases cover it, including that program itself. A job releases its lease
+    /// before its dependents start, so that lease does not count.
+    ///
+    /// The programs that are part of a cycle, or wait for one, have no entry.
+    private let coveringHolders: [String: Set<String>]
 
     /// - Parameter hasCluster: whether the agent has a manifold that provides `ProgramLeases`.
     package init(_ entries: [ProgramEntry], otherWorkers: [String] = [], hasCluster: Bool) {
@@ -15,6 +20,27 @@ package struct ProgramSet {
         self.programs = Dictionary(entries.map { ($0.name, $0.declaration) }) { first, _ in first }
         self.workers = Set(self.programs.keys).union(otherWorkers)
         self.hasCluster = hasCluster
+        self.coveringHolders = Self.findHolders(of: self.programs)
+    }
+
+    /// Visits each program once, after all programs that it waits for.
+    private static func findHolders(of programs: [String: ProgramDeclaration]) -> [String: Set<String>] {
+        var (waiters, missingCounts) = ([String: [String]](), [String: Int]())
+        for (name, program) in programs {
+            let inputs = (program.needs + program.after).filter(programs.keys.contains)
+            for input in inputs { waiters[input, default: []].append(name) }
+            missingCounts[name] = inputs.count
+        }
+        var (holders, work) = ([String: Set<String>](), Array(missingCounts.filter { $0.value == 0 }.keys))
+        while let name = work.popLast(), let program = programs[name] {
+            let own: Set = program.lease != nil && !program.job ? [name] : []
+            holders[name] = program.needs.reduce(into: own) { $0.formUnion(holders[$1] ?? []) }
+            for waiter in waiters[name] ?? [] {
+                missingCounts[waiter, default: 0] -= 1
+                if missingCounts[waiter] == 0 { work.append(waiter) }
+            }
+        }
+        return holders
     }
 
     /// What the programs need but cannot find on this host.
@@ -25,10 +51,10 @@ package struct ProgramSet {
     }
 
     /// Everything that must be ready before these programs can start.
-    package func inputs(of names: [String], includingAfter: Bool = true) -> Set<String> {
+    package func inputs(of names: [String]) -> Set<String> {
         var (found, work) = (Set<String>(), names)
         while let name = work.popLast() {
-            let direct = self.programs[name].map { includingAfter ? $0.needs + $0.after : $0.needs } ?? []
+            let direct = self.programs[name].map { $0.needs + $0.after } ?? []
             work += direct.filter { found.insert($0).inserted }
         }
         return found
@@ -49,8 +75,9 @@ package struct ProgramSet {
 
     private func check(_ entry: ProgramEntry) throws(ConfigurationError) {
         let program = entry.declaration
-        for name in program.needs + program.after {
-            let key: ProgramDeclaration.CodingKeys = program.needs.contains(name) ? .needs : .after
+        let isInCycle = self.coveringHolders[entry.name] == nil && self.inputs(of: [entry.name]).contains(entry.name)
+        for (index, name) in (program.needs + program.after).enumerated() {
+            let key: ProgramDeclaration.CodingKeys = index < program.needs.count ? .needs : .after
             guard self.workers.contains(name) else {
                 let noun = self.workers.count == self.programs.count ? "program" : "worker"
                 throw entry.error(
@@ -58,7 +85,7 @@ package struct ProgramSet {
                     "contains the unknown \(noun) \(name): declare it, or correct the name. There are only \(self.workers.sorted().abbreviated(to: 40))"
                 )
             }
-            if self.inputs(of: [name]).contains(entry.name) {
+            if isInCycle, self.inputs(of: [name]).contains(entry.name) {
                 throw entry.error(
                     key,
                     "contains \(name), which itself waits for \(entry.name): remove one step of this cycle"
@@ -80,13 +107,7 @@ package struct ProgramSet {
 
 /// Each program claims its lease on its own. These checks reject the files whose leases need not end up on one host.
 extension ProgramSet {
-    /// The programs whose leases cover a program, including that program itself. A job releases its lease before its
-    /// dependents start, so that lease does not count.
-    private func holders(covering name: String) -> Set<String> {
-        self.inputs(of: [name], includingAfter: false).union([name]).filter {
-            self.programs[$0]?.lease != nil && self.programs[$0]?.job == false
-        }
-    }
+    private func holders(covering name: String) -> Set<String> { self.coveringHolders[name] ?? [] }
 
     private func lease(of name: String) -> String { self.programs[name]?.lease ?? "" }
 
@@ -94,6 +115,7 @@ extension ProgramSet {
     private func checkOwnLease(_ entry: ProgramEntry) throws(ConfigurationError) {
         guard let lease = entry.declaration.lease else { return }
         let others = self.programs.filter { $0.key != entry.name && $0.value.lease == lease && !$0.value.job }
+        guard !others.isEmpty else { return }
         if let holder = self.inputs(of: [entry.name]).intersection(others.keys).min() {
             throw entry.error(
                 .lease,
@@ -114,7 +136,7 @@ extension ProgramSet {
     }
 
     private func checkCoveringLeases(_ entry: ProgramEntry) throws(ConfigurationError) {
-        let own = self.holders(covering: entry.name)
+        guard let own = self.coveringHolders[entry.name] else { return }
         for name in entry.declaration.after {
             guard let holder = self.holders(covering: name).subtracting(own).min() else { continue }
             throw entry.error(
