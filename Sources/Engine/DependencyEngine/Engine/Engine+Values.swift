@@ -60,19 +60,6 @@ struct CallingTask: Sendable {
     init(of engine: Engine) { self.workers = [engine.worker, WorkerContext.current?.log].compactMap(\.self) }
 }
 
-/// A wait that must end if it would last for ever, for example because a stop has begun to wait for the waiting task.
-struct CheckedWait: Sendable {
-    enum Purpose {
-        /// A call of `withValue` waits for the manifold with this name.
-        case loan(String)
-        /// A call of `uninstall` waits for the end of this worker.
-        case end(WorkerHandle)
-    }
-
-    let purpose: Purpose
-    let task: CallingTask
-}
-
 extension EngineRunner {
     fileprivate func currentValue<Value>(of resource: Resource<Value>, for caller: Caller) -> Value? {
         let name = self.machine.fullName(of: resource.name, for: caller)
@@ -187,29 +174,15 @@ extension EngineRunner {
 
     func wakeCheckedWaiters(after actions: [MachineAction]) {
         guard !self.checkedWaits.isEmpty else { return }
-        var (hasNewStandby, hasNewStops) = (false, false)
-        for action in actions {
-            if case .obstacle(let id) = action, self.machine.nodes[id].isOff { hasNewStandby = true }
-            if case .stopsBegan = action { hasNewStops = true }
-        }
-        // Check the waits that can delay a stop after every change. When a worker ends, the stop of its provider can
-        // turn out to wait for such a task.
-        var due = self.delayingWaits
-        if hasNewStandby || hasNewStops {
-            for (id, request) in self.checkedWaits
-            where hasNewStandby || self.machine.delaysStops(self.borrower(request.task)) {
-                due.insert(id)
-            }
-        }
-        for id in due { self.checkWait(id) }
+        for id in self.checkedWaits.due(after: actions, in: self.machine) { self.checkWait(id) }
     }
 
-    /// Checks a task's wait again while workers stop. Ends the wait if the task must stop waiting. Otherwise, adds it
-    /// to `delayingWaits` if the stop of a worker can depend on that task. Ignores ids that are not in `checkedWaits`.
+    /// Checks a task's wait again while workers stop. Ends the wait if the task must stop waiting. Otherwise, marks it
+    /// if the stop of a worker can depend on that task. Ignores ids that are not in `checkedWaits`.
     func checkWait(_ id: UInt64) {
         guard let request = self.checkedWaits[id] else { return }
         if self.mustStopWaiting(request) { return self.endWait(id) }
-        if self.machine.delaysStops(self.borrower(request.task)) { self.delayingWaits.insert(id) }
+        if self.machine.delaysStops(self.borrower(request.task)) { self.checkedWaits.markAsDelaying(id) }
     }
 
     /// Waits until a manifold is ready. It can have stopped again when this method returns.

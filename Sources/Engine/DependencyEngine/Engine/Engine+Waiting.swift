@@ -75,7 +75,7 @@ extension EngineRunner {
                     continuation.resume(throwing: CancellationError())
                 } else {
                     self.waiters[id] = Waiter(condition: condition, continuation: continuation)
-                    self.checkedWaits[id] = checked
+                    if let checked { self.checkedWaits.add(id, checked, of: self.borrower(checked.task)) }
                     self.beginWait(id, for: condition)
                     // The state may have changed since the caller's check; see `waitUntilFinished`.
                     self.checkWait(id)
@@ -164,8 +164,7 @@ extension EngineRunner {
     /// Resumes a waiting task. Does nothing if its wait has already ended.
     func endWait(_ id: UInt64, error: (any Error)? = nil) {
         self.readyWaits.remove(id)
-        self.checkedWaits[id] = nil
-        self.delayingWaits.remove(id)
+        self.checkedWaits.remove(id)
         self.waiters.removeValue(forKey: id)?.continuation.resume(with: error.map { .failure($0) } ?? .success(()))
     }
 }

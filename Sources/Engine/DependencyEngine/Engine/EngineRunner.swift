@@ -46,10 +46,8 @@ package actor EngineRunner {
     var readyWaits = ReadyWaits()
     /// The ids of the `waiters` that wait for `Condition.settled`.
     var settleWaits: [UInt64] = []
-    /// The `waiters` that must be checked again while workers stop, by their ids.
-    var checkedWaits: [UInt64: CheckedWait] = [:]
-    /// The keys of `checkedWaits` whose tasks can delay a stop.
-    var delayingWaits: Set<UInt64> = []
+    /// The `waiters` that must be checked again while workers stop.
+    var checkedWaits = CheckedWaits()
     /// In a test, the real time after which a wait fails with an explanation.
     package var testWaitLimit: Duration?
     var lastWaiter: UInt64 = 0

@@ -38,7 +38,7 @@ extension EngineMachine {
         if self.stopGroups.removeCycles(in: order) { order = self.stopOrder(for: waiting) }
         let reordered = self.stopOrders.add(order)
         for id in exchange(&self.undecidedStops, with: []) + reordered + regrouped + new { self.askToStopInTurn(id) }
-        self.actions.append(.stopsBegan)
+        self.actions.append(.stopsBegan(new))
     }
 
     private func stopOrder(for ids: [ManifoldID]) -> StopOrder {

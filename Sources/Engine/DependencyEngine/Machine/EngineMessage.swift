@@ -168,8 +168,8 @@ package enum MachineAction: Sendable {
     case cancelLoans(ManifoldID)
     /// Stop waiting for those calls.
     case abandonLoans(ManifoldID)
-    /// Some workers have begun to stop. The engine must check whether they wait for a task that waits for them.
-    case stopsBegan
+    /// These workers have begun to stop. The engine must check whether they wait for a task that waits for them.
+    case stopsBegan([ManifoldID])
     /// Remove the references to a worker or start function that has ended, so that its memory is released.
     case ended(ManifoldID)
     /// The manifold was removed or parked, or has become a standby. The engine must check whether a waiting call of

@@ -48,8 +48,7 @@ struct ReadyWaits {
             }
         }
         guard !obstacles.isEmpty else { return ended }
-        let affected = machine.allUsers(of: obstacles) { !machine.nodes[$0.manifold].isReady }.keys
-            .filter { self.waitsByName[machine.nodes[$0].name] != nil }
+        let affected = machine.unreadyUsers(of: obstacles).filter { self.waitsByName[machine.nodes[$0].name] != nil }
         for id in machine.possiblyBlocked(among: affected.sorted()) {
             let name = machine.nodes[id].name
             guard let waits = self.waitsByName[name], let obstacle = machine.obstacle(to: id) else { continue }
@@ -77,4 +76,10 @@ struct ReadyWaits {
 
 extension EngineMachine {
     func isReady(_ name: String) -> Bool { self.ids[name].map { self.nodes[$0].isReady } ?? false }
+
+    /// Returns `ids`, and the manifolds that are not ready and need one of them, directly or through other such
+    /// manifolds.
+    func unreadyUsers(of ids: [ManifoldID]) -> [ManifoldID] {
+        Array(self.allUsers(of: ids) { !self.nodes[$0.manifold].isReady }.keys)
+    }
 }
