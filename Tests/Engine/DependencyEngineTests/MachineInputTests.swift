@@ -129,4 +129,43 @@ import Testing
         rig.ended("b")
         #expect(rig.take() == ["retract a", "stop a"])
     }
+
+    /// Returns a chain of 50 optional inputs, in which only the first two workers have their inputs.
+    private func startedChain() throws -> MachineRig {
+        var rig = try MachineRig((0..<50).map { declare("w\($0)", optional: $0 == 0 ? [] : ["w\($0 - 1)"]) })
+        rig.started("w0")
+        rig.advance(.milliseconds(60))
+        for number in (1..<50).reversed() { rig.started("w\(number)") }
+        rig.advance(.milliseconds(50))
+        return rig
+    }
+
+    /// Lets each worker stop at once and start in 200 ms, until nothing changes any more.
+    private func settle(_ rig: inout MachineRig) {
+        for _ in 0..<2_000 where !rig.machine.isSettled {
+            for node in rig.machine.nodes where node.isStopRequested { rig.ended(node.name) }
+            let starting = rig.machine.nodes.filter { $0.phase == .starting }.map(\.name)
+            rig.advance(.milliseconds(200))
+            for name in starting { rig.started(name) }
+        }
+    }
+
+    @Test("each worker in a slow chain of optional inputs restarts only once")
+    func slowChain() throws {
+        var rig = try self.startedChain()
+        self.settle(&rig)
+        #expect(rig.machine.nodes.map(\.generation) == [1, 1] + Array(repeating: 2, count: 48))
+        #expect(rig.machine.nodes.allSatisfy { $0.isReady && !$0.received.contains(0) })
+    }
+
+    @Test("the rest of a chain gets its optional inputs at once if the awaited restart does not happen")
+    func brokenChain() throws {
+        var rig = try self.startedChain()
+        rig.send(.request(.park, rig.id("w2")))
+        rig.ended("w2")
+        rig.advance(.zero)
+        #expect(rig.node("w3").generation == 1 && rig.node("w4").isStopping)
+        self.settle(&rig)
+        #expect(rig.machine.nodes[4...].allSatisfy { $0.generation == 2 && !$0.received.contains(0) })
+    }
 }

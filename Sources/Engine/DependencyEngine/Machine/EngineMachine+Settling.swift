@@ -10,13 +10,12 @@ extension EngineMachine {
     /// Whether a manifold waits for this input before it starts or restarts. A manifold that is down does not wait for
     /// the members that it has run without, because a series of new members would otherwise keep it down.
     func isAwaitedMember(_ input: MachineNode.Input, of id: ManifoldID) -> Bool {
-        (self.nodes[id].isRunning || !input.isMissed) && self.isRestartingMember(input)
+        input.group != nil && (self.nodes[id].isRunning || !input.isMissed) && self.isRestarting(input.provider)
     }
 
-    /// Whether an input is a group member that is starting or restarting, and needs only time to become ready.
-    private func isRestartingMember(_ input: MachineNode.Input) -> Bool {
-        let id = input.provider
-        guard input.group != nil, !self.nodes[id].isReady, self.nodes[id].hold == nil else { return false }
+    /// Whether a manifold is starting or restarting, and needs only time to become ready.
+    private func isRestarting(_ id: ManifoldID) -> Bool {
+        guard !self.nodes[id].isReady, self.nodes[id].hold == nil else { return false }
         if self.nodes[id].isOff || self.nodes[id].isStandby || self.nodes[id].inputs.contains(where: \.isAwaited) {
             return false
         }
@@ -36,7 +35,18 @@ extension EngineMachine {
 
     mutating func endSettling(_ id: ManifoldID) {
         guard self.nodes[id].settleTimer != nil else { return }
-        self.changeNode(id) { ($0.settleTimer, $0.waitsForMembers) = (nil, false) }
+        self.changeNode(id) { ($0.settleTimer, $0.waitsForMembers, $0.isRestartPostponed) = (nil, false, false) }
+    }
+
+    /// Prepares the restart of a running worker for an optional input that has become ready.
+    mutating func optionalInputBecameReady(_ input: MachineNode.Input, of id: ManifoldID) {
+        // New members of a group usually arrive together, so they get a settle window of their own.
+        if self.nodes[id].isRestartPostponed, input.group != nil { self.endSettling(id) }
+        if self.nodes[id].waitsForMembers || self.nodes[id].isRestartPostponed {
+            self.continueSettling(id)
+        } else {
+            self.beginSettling(id)
+        }
     }
 
     /// Reacts to the changes of optional inputs that were collected in the settle window.
@@ -46,7 +56,9 @@ extension EngineMachine {
     mutating func settleWindowEnded(_ id: ManifoldID) {
         let isRunning = self.nodes[id].isRunning
         // Restart a worker only while the engine runs. During a shutdown, the worker could not start again.
-        guard !isRunning || self.state == .running && self.hasChangedInputs(id) else { return self.endSettling(id) }
+        guard !isRunning || self.state == .running else { return self.endSettling(id) }
+        if isRunning, self.nodes[id].isFinishedJob || !self.hasChangedInputs(id) { return self.keepRunning(id) }
+        self.nodes[id].isRestartPostponed = false
         if !self.nodes[id].waitsForMembers, self.nodes[id].inputs.contains(where: { self.isAwaitedMember($0, of: id) })
         {
             self.nodes[id].waitsForMembers = true
@@ -61,16 +73,42 @@ extension EngineMachine {
         }
     }
 
+    /// Whether an optional input has changed. An input does not count while its provider is about to restart, because
+    /// the worker would only have to stop again. In a chain, each such restart would cause the next one.
     private func hasChangedInputs(_ id: ManifoldID) -> Bool {
-        !self.nodes[id].isFinishedJob
-            && self.nodes[id].inputs.contains {
-                $0.kind == .optional && $0.generation != self.readyGeneration($0.provider)
-            }
+        self.nodes[id].inputs.contains {
+            $0.kind == .optional && $0.generation != self.readyGeneration($0.provider) && !self.isAboutToRestart($0)
+        }
+    }
+
+    /// Whether the worker lacks this optional input, and its provider restarts, or will do so for inputs of its own.
+    private func isAboutToRestart(_ input: MachineNode.Input) -> Bool {
+        guard input.kind == .optional, input.group == nil, !input.isInUse else { return false }
+        let provider = input.provider
+        return self.nodes[provider].isRunning && self.nodes[provider].settleTimer != nil || self.isRestarting(provider)
+    }
+
+    /// Ends the settle window of a worker that need not restart now. If it must restart later, postpones that decision.
+    private mutating func keepRunning(_ id: ManifoldID) {
+        let isPostponed = !self.nodes[id].isFinishedJob && self.nodes[id].inputs.contains(where: self.isAboutToRestart)
+        self.endSettling(id)
+        if isPostponed { return self.postponeRestart(of: id, until: self.now + Self.longestWaitForMembers) }
+        // The dependents have expected a restart of this worker. Use timers, because a chain can be too long for a
+        // recursion.
+        for dependent in self.nodes[id].dependents where self.nodes[dependent.manifold].isRestartPostponed {
+            self.postponeRestart(of: dependent.manifold, until: self.now)
+        }
+    }
+
+    private mutating func postponeRestart(of id: ManifoldID, until nextCheck: Duration) {
+        let timer = self.timers.insert(id, at: nextCheck)
+        self.changeNode(id) { ($0.settleTimer, $0.isRestartPostponed) = (timer, true) }
     }
 
     /// Starts or restarts a manifold that has waited for optional inputs, unless one of them is still expected.
     mutating func continueSettling(_ id: ManifoldID) {
         guard self.nodes[id].isRunning else { return self.startIfPossible(id) }
+        if self.nodes[id].isRestartPostponed { return self.settleWindowEnded(id) }
         guard self.nodes[id].waitsForMembers else { return }
         if let index = self.findInput(of: id, where: { self.isAwaitedMember($0, of: id) }) {
             self.nodes[id].delayingInput = index
@@ -85,10 +123,11 @@ extension EngineMachine {
         for dependent in self.settlingDependents(of: id) { self.continueSettling(dependent) }
     }
 
-    /// The manifolds that need `id`, and have delayed their start or wait for the members of a group.
+    /// The manifolds that need `id`, and have delayed their start or restart.
     func settlingDependents(of id: ManifoldID) -> [ManifoldID] {
         self.nodes[id].dependents.map(\.manifold).filter {
-            self.nodes[$0].settleTimer != nil && (!self.nodes[$0].hasInstance || self.nodes[$0].waitsForMembers)
+            self.nodes[$0].settleTimer != nil
+                && (!self.nodes[$0].hasInstance || self.nodes[$0].waitsForMembers || self.nodes[$0].isRestartPostponed)
         }
     }
 }

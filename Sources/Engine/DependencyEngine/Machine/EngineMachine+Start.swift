@@ -195,7 +195,7 @@ extension EngineMachine {
         }
         if self.nodes[id].inputs[dependent.input].kind == .optional, self.nodes[id].hasInstance {
             guard self.nodes[id].isRunning else { return }
-            if self.nodes[id].waitsForMembers { self.continueSettling(id) } else { self.beginSettling(id) }
+            self.optionalInputBecameReady(self.nodes[id].inputs[dependent.input], of: id)
         } else {
             self.startIfPossible(id)
         }

@@ -127,6 +127,9 @@ package struct MachineNode: Sendable {
     /// Whether the start or restart is delayed because members of a group that this manifold needs are starting. This
     /// delay comes after the usual settle window, and `settleTimer` then holds its time limit.
     var waitsForMembers = false
+    /// Whether the running worker waits with its restart, because an optional input that it lacks will restart first.
+    /// `settleTimer` then holds the time of the next check.
+    var isRestartPostponed = false
     /// When the latest start or stop began.
     var changeBegan = Duration.zero
     /// Whether an input has become ready since the latest start began.
