@@ -168,4 +168,14 @@ import Testing
         self.settle(&rig)
         #expect(rig.machine.nodes[4...].allSatisfy { $0.generation == 2 && !$0.received.contains(0) })
     }
+
+    @Test("the explanation of a long chain is short, and has its root causes", arguments: [24, 25, 26, 2_000])
+    func longExplanation(length: Int) throws {
+        let chain = (1...length).map { declare("w\($0)", needs: ["w\($0 - 1)"], optional: $0 == 1 ? ["cache"] : []) }
+        let rig = try MachineRig(chain + [declare("w0")])
+        let explanation = rig.machine.explain(rig.id("w\(length)"), now: .zero)
+        #expect(explanation.rootCauses.map(\.name) == ["w0", "cache"])
+        #expect(explanation.rootCauses.map(\.kind) == [.required, .optional])
+        #expect(Array(sequence(first: explanation, next: \.because.first)).count == min(length + 1, 26))
+    }
 }

@@ -1,7 +1,11 @@
 extension EngineMachine {
+    /// The number of levels that an explanation shows one by one. A deeper tree could overflow the stack, or exceed the
+    /// limits of JSON parsers.
+    static let deepestExplanation = 24
+
     package func explain(_ id: ManifoldID, now: Duration) -> Explanation {
         var seen: Set<ManifoldID> = []
-        return self.explain(id, kind: nil, now: now, seen: &seen)
+        return self.explain(id, kind: nil, depth: 0, now: now, seen: &seen)
     }
 
     /// Explains a prefix as if it were a manifold that requires all manifolds under it.
@@ -25,7 +29,7 @@ extension EngineMachine {
                 self.degradation(of: id).map { "\(self.nodes[id].name): degraded: \($0)" }
             }
             if let first = degraded.min() { explanation.reason += "; \(first)" }
-            explanation.because = missing.map { self.explain($0, kind: .required, now: now, seen: &seen) }
+            explanation.because = missing.map { self.explain($0, kind: .required, depth: 1, now: now, seen: &seen) }
         }
         return explanation
     }
@@ -43,22 +47,56 @@ extension EngineMachine {
     private func explain(
         _ id: ManifoldID,
         kind: InputKind?,
+        depth: Int,
         now: Duration,
         seen: inout Set<ManifoldID>
     ) -> Explanation {
-        var causes: [Explanation] = []
-        let isDone = self.nodes[id].isFinishedJob
-        if seen.insert(id).inserted, !isDone {
-            var listed: Set<ManifoldID> = []
-            let missing = self.reportedInputs(id).filter { !self.isAvailable($0) }
-            for input in missing.filter({ $0.kind.isRequiredAtStart }) + missing.filter({ !$0.kind.isRequiredAtStart })
-            where listed.insert(input.provider).inserted {
+        var explanation = self.explainState(of: id, kind: kind, now: now)
+        guard seen.insert(id).inserted else { return explanation }
+        explanation.because =
+            depth < Self.deepestExplanation
+            ? self.missingInputs(of: id).map { self.explain($0, kind: $1, depth: depth + 1, now: now, seen: &seen) }
+            : self.rootCauses(below: id).map { self.explainState(of: $0, kind: $1, now: now) }
+        return explanation
+    }
+
+    /// The inputs that are not available, each once, and the required ones first.
+    private func missingInputs(of id: ManifoldID) -> [(id: ManifoldID, kind: InputKind)] {
+        guard !self.nodes[id].isFinishedJob else { return [] }
+        var listed: Set<ManifoldID> = []
+        let missing = self.reportedInputs(id).filter { !self.isAvailable($0) }
+        return (missing.filter { $0.kind.isRequiredAtStart } + missing.filter { !$0.kind.isRequiredAtStart })
+            .filter { listed.insert($0.provider).inserted }
+            .map { input in
                 let isAwaited = input.isAwaited || input.kind == .after && !self.nodes[id].isRunning
-                causes.append(
-                    self.explain(input.provider, kind: isAwaited ? .required : input.kind, now: now, seen: &seen)
-                )
+                return (input.provider, isAwaited ? .required : input.kind)
+            }
+    }
+
+    /// The root causes among the direct and indirect inputs; see `Explanation.rootCauses`. A cause has the kind
+    /// `required` if only required inputs lead to it.
+    private func rootCauses(below id: ManifoldID) -> [(id: ManifoldID, kind: InputKind)] {
+        var (causes, seen) = ([(id: ManifoldID, kind: InputKind)](), Set([id]))
+        let direct = self.missingInputs(of: id)
+        var (required, others) = (
+            direct.filter { $0.kind == .required }[...], direct.filter { $0.kind != .required }[...]
+        )
+        while let (next, kind) = required.popFirst() ?? others.popFirst() {
+            guard seen.insert(next).inserted else { continue }
+            let inputs = self.missingInputs(of: next)
+            if self.manifoldState(next) == .parked || !inputs.contains(where: { $0.kind == .required }) {
+                causes.append((next, kind))
+            }
+            for input in inputs {
+                let kind = kind == .required ? input.kind : kind
+                if kind == .required { required.append(input) } else { others.append((input.id, kind)) }
             }
         }
+        return causes
+    }
+
+    private func explainState(of id: ManifoldID, kind: InputKind?, now: Duration) -> Explanation {
+        let isDone = self.nodes[id].isFinishedJob
         return Explanation(
             name: self.nodes[id].name,
             kind: kind,
@@ -68,7 +106,7 @@ extension EngineMachine {
             lastError: self.lastError(id, now: now),
             attempt: self.attempt(id, now: now),
             retryInMilliseconds: self.retryIn(id, now: now),
-            because: causes
+            because: []
         )
     }
 }

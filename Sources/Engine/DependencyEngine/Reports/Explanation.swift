@@ -23,7 +23,8 @@ public struct Explanation: Sendable, Hashable, Codable {
     /// The time until the engine tries to start the manifold again, in milliseconds. Nil if there is no restart delay.
     public var retryInMilliseconds: Int?
     /// An explanation of each input that is not available. Empty if all inputs are available, or if another part of the
-    /// tree already contains these explanations.
+    /// tree already contains these explanations. At a depth of 24, this lists the root causes below the manifold
+    /// instead.
     public var because: [Explanation]
     /// The state as the command `status` shows it. Set only by `EngineRunner.labelled`.
     package var label: String?
