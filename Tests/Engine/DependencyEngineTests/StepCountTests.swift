@@ -100,6 +100,15 @@ import Testing
             #expect(costs[0] > 0 && costs[1] <= costs[0] * 11 / 10, "\(costs)")
         }
 
+        @Test("adding a manifold to the end of a chain costs the same, however long the chain is")
+        func chain() throws {
+            let costs = try [10, 400].map { count in
+                var rig = try MachineRig((1...count).map { declare("w\($0)", needs: ["w\($0 - 1)"]) }, running: false)
+                return try self.steps { try rig.install([declare("last", needs: ["w\(count)"])]) }
+            }
+            #expect(costs[0] > 0 && costs[1] == costs[0])
+        }
+
         @Test("adding, restarting, parking and removing one tenant costs the same in a large graph with a long past")
         func oneTenant() throws {
             let costs = try [10, 400].map { count in

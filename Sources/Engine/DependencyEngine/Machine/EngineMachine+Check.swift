@@ -11,7 +11,7 @@ extension EngineMachine {
         }
         try self.checkTypes(manifolds, indices, without: leaving)
         try self.checkGroups(manifolds, without: leaving)
-        try self.checkCycles(manifolds, without: leaving)
+        try self.checkCycles(manifolds, indices, without: leaving)
     }
 
     /// Returns the declaration that the manifold `id` will have after the graph change that is being checked. Nil if
@@ -135,99 +135,7 @@ extension EngineMachine {
         return manifold.flatMap { ($0.neededGroups + $0.groups).first { $0.group == name } }
     }
 
-    private func stays(_ id: ManifoldID, without leaving: Set<ManifoldID>) -> Bool {
+    func stays(_ id: ManifoldID, without leaving: Set<ManifoldID>) -> Bool {
         !self.nodes[id].isBeingRemoved && !leaving.contains(id)
-    }
-}
-
-// MARK: Cycles
-
-extension EngineMachine {
-    /// Throws an error if manifolds need each other in a cycle of required or optional inputs.
-    ///
-    /// Each new cycle contains at least one new manifold, so the search starts only from the new ones.
-    private func checkCycles(_ manifolds: [SharedManifold], without leaving: Set<ManifoldID>) throws(EngineError) {
-        let added = Dictionary(uniqueKeysWithValues: manifolds.map { ($0.name, $0) })
-        var newMembers: [String: [String]] = [:]
-        for manifold in manifolds {
-            for edge in manifold.groups { newMembers[edge.group, default: []].append(manifold.name) }
-        }
-        func providers(of name: String) -> [String] {
-            guard let manifold = added[name] ?? self.futureManifold(name, without: leaving) else { return [] }
-            return manifold.edges.filter { $0.kind != .deferred }.flatMap { edge in
-                guard edge.isGroup else { return [edge.name] }
-                let members = self.groupIDs[edge.name].map { self.groups[$0].members } ?? []
-                return members.filter { self.stays($0, without: leaving) }.map { self.nodes[$0].name }
-                    + self.pendingReplacements.members(of: edge.name, without: leaving).map(\.name)
-                    + newMembers[edge.name, default: []]
-            }
-        }
-        guard Self.hasCycle(from: manifolds.map(\.name), providers: providers) else { return }
-        for name in added.keys.sorted() {
-            guard let path = Self.shortestCycle(through: name, providers: providers) else { continue }
-            // Begin the cycle with the alphabetically first name. Otherwise, the same cycle could be reported in
-            // different ways.
-            let smallest = path.indices.min { path[$0] < path[$1] } ?? path.startIndex
-            let rotated = path[smallest...] + path[..<smallest] + [path[smallest]]
-            throw .cycle(
-                rotated.map { name in
-                    let site = (added[name] ?? self.futureManifold(name, without: leaving))?.site
-                    return (name, site ?? "not installed")
-                }
-            )
-        }
-    }
-
-    /// Whether there is a cycle among `roots` and the manifolds that they need, directly or indirectly.
-    ///
-    /// This is a depth-first search with its own stack. For a long chain of inputs, a recursive function could overflow
-    /// the stack of the thread.
-    private static func hasCycle(from roots: [String], providers: (String) -> [String]) -> Bool {
-        /// Contains each visited name. The value is false while the providers of this name are being searched, and true
-        /// after that.
-        var isDone: [String: Bool] = [:]
-        for root in roots where isDone[root] == nil {
-            isDone[root] = false
-            var stack = [(name: root, rest: providers(root)[...])]
-            while let top = stack.last {
-                guard let next = top.rest.first else {
-                    isDone[top.name] = true
-                    stack.removeLast()
-                    continue
-                }
-                stack[stack.count - 1].rest.removeFirst()
-                switch isDone[next] {
-                case false: return true
-                case true: continue
-                case nil:
-                    isDone[next] = false
-                    stack.append((next, providers(next)[...]))
-                }
-            }
-        }
-        return false
-    }
-
-    /// Returns the names of the shortest cycle that contains `start`, or nil if no cycle contains it. If several cycles
-    /// are equally short, the alphabetical order of the names decides. So the result is always the same.
-    private static func shortestCycle(through start: String, providers: (String) -> [String]) -> [String]? {
-        var previous: [String: String] = [:]
-        var layer = [start]
-        while !layer.isEmpty {
-            var next: [String] = []
-            for name in layer {
-                for provider in providers(name).sorted() {
-                    if provider == start {
-                        let path = sequence(first: name) { $0 == start ? nil : previous[$0] }
-                        return path.reversed()
-                    }
-                    guard previous[provider] == nil else { continue }
-                    previous[provider] = name
-                    next.append(provider)
-                }
-            }
-            layer = next
-        }
-        return nil
     }
 }
