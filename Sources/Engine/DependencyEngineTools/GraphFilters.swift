@@ -5,11 +5,10 @@ extension EngineReport {
     /// Returns a copy without redundant required inputs. For example, if A requires B and C, and B requires C, the copy
     /// omits A's input C.
     public func withoutImpliedEdges() -> EngineReport {
-        let providers = self.edges { $0.inputs.filter { $0.kind == .required }.map(\.name) }
+        let graph = RequiredInputs(self)
         var report = self
-        for (index, manifold) in self.manifolds.enumerated() {
-            guard let direct = providers[manifold.name], direct.count > 1 else { continue }
-            let implied = Self.reachable(from: direct, along: providers)
+        for index in self.manifolds.indices {
+            let implied = Set(graph.implied(of: index).map { self.manifolds[$0].name })
             report.manifolds[index].inputs.removeAll { $0.kind == .required && implied.contains($0.name) }
         }
         return report

@@ -1,5 +1,6 @@
 import DependencyEngine
 import DependencyEngineTools
+import HoldfastUtilities
 import Testing
 
 /// Uses 30 layers of 10 manifolds. Each one needs `root` and the whole previous layer.
@@ -34,5 +35,19 @@ import Testing
         let report = try self.rig().report
         #expect(report.withoutImpliedEdges()["m1-0"]?.inputs.map(\.name) == self.layers[0])
         #expect(try report.focusing(on: "m1-0").manifolds.count == 292)
+    }
+
+    @Test("exactly the inputs that other inputs imply are left out", arguments: 0..<20 as Range<UInt64>)
+    func impliedEdges(seed: UInt64) throws {
+        var random = SeededGenerator(seed: seed)
+        let needs = (0..<30).map { user in (0..<user).filter { _ in Int.random(in: 0..<8, using: &random) == 0 } }
+        var indirect: [Set<Int>] = []
+        for direct in needs { indirect.append(Set(direct.flatMap { needs[$0] + indirect[$0] })) }
+        let rig = try MachineRig(needs.enumerated().map { declare("w\($0)", needs: $1.map { "w\($0)" }) })
+        let reduced = rig.report.withoutImpliedEdges()
+        for (user, direct) in needs.enumerated() {
+            let expected = direct.filter { !indirect[user].contains($0) }.map { "w\($0)" }
+            #expect(reduced["w\(user)"]?.inputs.map(\.name) == expected)
+        }
     }
 }
