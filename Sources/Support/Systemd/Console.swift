@@ -44,6 +44,8 @@ package final class Console: Sendable {
     private static let repeatedKeys: Set = [
         "event", "manifold", "generation", "attempt", "reason", "error", "retry-in-ms", "plugin",
     ]
+    /// The keys that the short form of a worker's log line omits.
+    private static let workerKeys: Set = ["manifold", "generation", "attempt"]
 
     let hasOneDestination: Bool
     private let terminals = Set([StandardStream.output, .errors].filter { isatty($0.rawValue) == 1 })
@@ -139,7 +141,7 @@ package final class Console: Sendable {
     /// hidden the secrets in it.
     func format(_ line: LogLine) -> Output {
         let (isEvent, worker) = (line.metadata["event"] != nil, line.metadata["manifold"])
-        let text = line.shortText(omitting: isEvent ? Self.repeatedKeys : ["manifold", "generation", "attempt"])
+        let text = line.shortText(omitting: isEvent ? Self.repeatedKeys : Self.workerKeys)
         self.remember(Array(text.utf8), of: worker, isOwn: true, isEvent: isEvent, at: line.time)
         guard self.terminals.contains(.errors) else {
             var line = line

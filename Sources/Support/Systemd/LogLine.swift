@@ -56,16 +56,26 @@ public struct LogLine: Sendable {
     /// Returns `prefix`, the message and the metadata except `keys` as a single line. Line feeds in the message and the
     /// metadata are escaped.
     private func text(after prefix: String, omitting keys: Set<String>) -> String {
-        let metadata = self.metadata.filter { !keys.contains($0.key) }.sorted(by: <).map { " \($0.key)=\($0.value)" }
-            .joined()
-        return printable(prefix + self.message + metadata).replacing("\n", with: "\\n") + "\n"
+        var text = prefix
+        text.reserveCapacity(self.message.utf8.count + 256)
+        text += self.message
+        for (key, value) in self.metadata.sorted(by: { $0.key < $1.key }) where !keys.contains(key) {
+            text += " "
+            text += key
+            text += "="
+            text += value
+        }
+        if text.hasControlCharacters { text = printable(text).replacing("\n", with: "\\n") }
+        text += "\n"
+        return text
     }
 }
 
 /// Escapes all control characters except line feeds and tabs. `journalctl` shows a field with such characters as binary
 /// data.
 private func printable(_ text: String) -> String {
-    text.unicodeScalars.reduce(into: "") { result, scalar in
+    guard text.hasControlCharacters else { return text }
+    return text.unicodeScalars.reduce(into: "") { result, scalar in
         let isControl = scalar.properties.generalCategory == .control && scalar != "\n" && scalar != "\t"
         result += isControl ? scalar.escaped(asASCII: true) : String(scalar)
     }

@@ -163,8 +163,9 @@ public final class LogSink: Sendable {
     private func writeNow(_ line: LogLine) -> Bool {
         var line = line
         line.message = KnownSecrets.hide(in: line.message)
-        for (key, value) in line.metadata where !["event", "manifold"].contains(key) {
-            line.metadata[key] = KnownSecrets.hide(in: value)
+        for (key, value) in line.metadata where key != "event" && key != "manifold" {
+            let hidden = KnownSecrets.hide(in: value)
+            if hidden != value { line.metadata[key] = hidden }
         }
         if self.destination == .journal, sendToJournal(self.journalFields(of: line)) { return true }
         guard let output = line.output else { return self.write(self.console.format(line), to: .errors) }

@@ -41,7 +41,7 @@ public struct ServiceLogHandler: LogHandler {
     public func log(event: LogEvent) {
         var metadata = self.metadata
         if let provided = self.metadataProvider?.get() { metadata.merge(provided) { $1 } }
-        if let given = event.metadata { metadata.merge(given) { $1 } }
+        if let given = event.metadata { metadata = metadata.isEmpty ? given : metadata.merging(given) { $1 } }
         if let error = event.error { metadata["error"] = "\(error)" }
         var output: ProgramLine?
         if case .stringConvertible(let value) = metadata[ProgramLine.metadataKey] { output = value as? ProgramLine }

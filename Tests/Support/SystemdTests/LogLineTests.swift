@@ -64,4 +64,16 @@ import Testing
         #expect(LogSink.detect(environment: [:]) == .standardError)
         #expect(LogSink.detect(environment: ["JOURNAL_STREAM": "0:0"]) == .standardError)
     }
+
+    @Test(
+        "control characters are escaped, and other characters stay",
+        arguments: [
+            ("a\u{1B}b", #"a\u{1B}b"#), ("\u{7F}", #"\u{7F}"#), ("\u{9F}", #"\u{009F}"#), ("\u{A0}é\t", "\u{A0}é\t"),
+        ]
+    )
+    func controlCharacters(message: String, expected: String) {
+        var line = self.line
+        (line.message, line.metadata) = (message, [:])
+        #expect(line.text.hasSuffix("holdfastd: \(expected)\n"))
+    }
 }
