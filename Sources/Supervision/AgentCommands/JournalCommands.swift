@@ -5,6 +5,7 @@ package import HoldfastAPIMessages
 import HoldfastCommandLineSupport
 import HoldfastJSON
 import HoldfastSystemd
+import HoldfastUtilities
 
 /// The options that select an agent's entries in the journal.
 package protocol JournalUnit: ParsableArguments, Sendable {
@@ -165,13 +166,18 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
         }
         // `worker` may be a prefix of names such as `NAME/a`, but the journal can match only whole values. So if no
         // entry has exactly this worker name, read the entries of all workers, and filter them here.
-        if try await JournalQuery(matching: matches).last(1).isEmpty {
-            for index in matches.indices { matches[index]["WORKER"] = nil }
+        var mayHaveLines = try await !JournalQuery(matching: matches).last(1).isEmpty
+        if !mayHaveLines, let worker {
+            mayHaveLines = try await JournalQuery.hasValue(of: "WORKER", beginningWith: "\(worker)/")
+            if mayHaveLines || self.follow { for index in matches.indices { matches[index]["WORKER"] = nil } }
         }
         let isSelected = { @Sendable (entry: JournalEntry) in
             worker.map { "\(entry["WORKER"] ?? "")/".hasPrefix("\($0)/") } ?? true
         }
-        if !mayBeEmpty, try await JournalQuery(matching: matches).last(1, where: isSelected).isEmpty {
+        if mayHaveLines, !mayBeEmpty {
+            mayHaveLines = try await !self.query(matches).last(1, where: isSelected).isEmpty
+        }
+        if !mayBeEmpty, !mayHaveLines {
             Terminal.printError(
                 try await !JournalQuery(matching: [["SYSLOG_IDENTIFIER": Unit.program]]).last(1).isEmpty
                     ? "the journal has no lines of this \(Unit.noun) or unit: check the names, for example with the command '\(Unit.Wording.listCommand)'"
@@ -200,33 +206,25 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
     {
         var start: JournalQuery.Start = self.since.map { .time($0) } ?? .beginning
         if let lines = self.lines {
-            let entries = try await JournalQuery(matching: matches, from: start).last(Int(lines)) { text($0) != nil }
+            let entries = try await self.query(matches, from: start).last(Int(lines)) { text($0) != nil }
             for entry in entries { try self.print(entry, text: text(entry)) }
             guard self.follow else { return }
             start = entries.last.map { .after(cursor: $0.cursor) } ?? .end
         }
-        try await JournalQuery(matching: matches, from: start).read(follow: self.follow) {
+        try await self.query(matches, from: start).read(follow: self.follow) {
             try self.print($0, text: text($0))
         }
     }
 
+    private func query(_ matches: [[String: String]], from start: JournalQuery.Start = .beginning) -> JournalQuery {
+        var query = JournalQuery(matching: matches, from: start)
+        query.selectedFields = JournalEntry.usedFields
+        return query
+    }
+
     private func print(_ entry: JournalEntry, text: String?) throws {
-        guard var text else { return }
-        // Remove the codes for colours.
-        if text.utf8.contains(0x1B) { text.replace(/\e\[[0-9;]*m/, with: "") }
-        let source =
-            "\(entry.unit.replacing(".service", with: ""))\(entry.unitOwner.map { "(user \($0))" } ?? "")[\(entry.isFromSystemd ? "systemd" : entry[entry.processField] ?? "")]"
-        let lines = "\(entry.time.localText("%F %T")) \(source) \(text)".split(
-            separator: "\n",
-            omittingEmptySubsequences: false
-        )
-        // Indent further lines, so that they cannot be mistaken for separate entries.
-        try self.output.print(
-            json: Unit.Wording.translate(entry.json).description,
-            text: lines.map { String($0).replacing("\t", with: "    ").replacingControlCharacters }.joined(
-                separator: "\n    "
-            )
-        )
+        guard let text else { return }
+        try self.output.print(json: Unit.Wording.translate(entry.json).description, text: entry.line(with: text))
     }
 
     private static func time(_ argument: String) throws -> Date {
@@ -245,14 +243,20 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
 }
 
 extension JournalEntry {
+    /// All fields that this file reads.
+    fileprivate static let usedFields = [
+        "MESSAGE", "PRIORITY", "SYSLOG_IDENTIFIER", "SYSLOG_PID", "_PID", "_UID", "UNIT", "USER_UNIT", "_SYSTEMD_UNIT",
+        "_SYSTEMD_USER_UNIT", "WORKER", "EVENT", "MESSAGE_ID", "GENERATION", "ATTEMPT", "REASON", "NEXT_TRY",
+    ]
+
     fileprivate var message: String { self["MESSAGE"] ?? "" }
     fileprivate var isFromSystemd: Bool { self["_PID"] == "1" || self["_SYSTEMD_USER_UNIT"] == "init.scope" }
     fileprivate var processField: String { self["SYSLOG_PID"] == nil ? "_PID" : "SYSLOG_PID" }
     /// The systemd unit that the entry is about. It identifies the source more reliably than the program name: other
     /// programs can log under the agent's name, but they cannot fake the name of a system unit.
     fileprivate var unit: String {
-        let prefix = self.isFromSystemd ? "" : "_SYSTEMD_"
-        return self["\(prefix)USER_UNIT"] ?? self["\(prefix)UNIT"] ?? "unknown"
+        (self.isFromSystemd ? self["USER_UNIT"] ?? self["UNIT"] : self["_SYSTEMD_USER_UNIT"] ?? self["_SYSTEMD_UNIT"])
+            ?? "unknown"
     }
 
     /// The id of the user if the entry comes from a user unit, and nil otherwise. The name alone does not identify such
@@ -260,7 +264,28 @@ extension JournalEntry {
     fileprivate var unitOwner: String? { self["_SYSTEMD_USER_UNIT"] == nil ? nil : self["_UID"] }
 
     fileprivate var level: String {
-        ["3": "error", "4": "warning", "5": "notice", "6": "info", "7": "debug"][self["PRIORITY"] ?? "6"] ?? "critical"
+        switch self["PRIORITY"] {
+        case "6", nil: "info"
+        case "3": "error"
+        case "4": "warning"
+        case "5": "notice"
+        case "7": "debug"
+        default: "critical"
+        }
+    }
+
+    /// Returns the time and the source of this entry, followed by `text`, for a terminal.
+    fileprivate func line(with text: String) -> String {
+        let unit = self.unit
+        let name = unit.hasSuffix(".service") ? String(unit.dropLast(".service".count)) : unit
+        let process = self.isFromSystemd ? "systemd" : self[self.processField] ?? ""
+        let line =
+            "\(self.time.localText("%F %T")) \(name)\(self.unitOwner.map { "(user \($0))" } ?? "")[\(process)] \(text)"
+        guard line.hasControlCharacters else { return line }
+        // Remove the codes for colours. Indent further lines, so that they cannot be mistaken for separate entries.
+        let plain = line.utf8.contains(0x1B) ? line.replacing(/\e\[[0-9;]*m/, with: "") : line
+        return plain.split(separator: "\n", omittingEmptySubsequences: false)
+            .map { String($0).replacing("\t", with: "    ").replacingControlCharacters }.joined(separator: "\n    ")
     }
 
     fileprivate var json: JSONValue {

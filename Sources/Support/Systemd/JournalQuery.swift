@@ -16,7 +16,7 @@ public struct JournalEntry: Sendable, Hashable {
     public var fields: [String: Set<String>]
 
     /// The value of a field such as `MESSAGE`, or the smallest value if there are several.
-    public subscript(field: String) -> String? { self.fields[field]?.min() }
+    public subscript(field: String) -> String? { self.fields[field].flatMap { $0.count == 1 ? $0.first : $0.min() } }
 }
 
 /// Selects entries by field, cursor and time from the journal of this machine, in all namespaces.
@@ -47,6 +47,8 @@ public struct JournalQuery: Sendable, Hashable {
     private let alternatives: [[String: String]]
     private let start: Start
     private var isNewestFirst = false
+    /// The fields that the entries get, or nil for all. Leaving out fields makes reading faster.
+    package var selectedFields: [String]?
 
     /// Creates a query. Each dictionary in `alternatives` maps field names to values, and an entry is selected if it
     /// has all the values of at least one dictionary. If `alternatives` is empty, the query selects all entries.
@@ -64,14 +66,41 @@ public struct JournalQuery: Sendable, Hashable {
     public func read(follow: Bool = false, _ body: @escaping @Sendable (JournalEntry) throws -> Void) async throws {
         let reader = Reader()
         try await withTaskCancellationHandler {
-            try await withCheckedThrowingContinuation { done in
-                // libsystemd allows only one thread to use an open journal, so do everything in one block.
-                DispatchQueue(label: "journal reader").async {
-                    done.resume(with: Result { try reader.read(self, follow: follow, body) })
-                }
-            }
+            try await Self.withJournal { try reader.read(self, from: $0, follow: follow, body) }
         } onCancel: {
             reader.isCancelled.store(true, ordering: .relaxed)
+        }
+    }
+
+    /// Whether any entry of the journal has a value of `field` that begins with `prefix`. This reads only an index.
+    package static func hasValue(of field: String, beginningWith prefix: String) async throws -> Bool {
+        try await Self.withJournal { journal in
+            try check(holdfast_sd_journal_query_unique(journal, field))
+            let wanted = Array("\(field)=\(prefix)".utf8)
+            var (data, count): (UnsafeRawPointer?, Int) = (nil, 0)
+            while try check(holdfast_sd_journal_enumerate_available_unique(journal, &data, &count)) > 0 {
+                if UnsafeRawBufferPointer(start: data, count: count).starts(with: wanted) { return true }
+            }
+            return false
+        }
+    }
+
+    /// Opens the journal, and calls `body` on a separate thread. libsystemd allows only one thread to use an open
+    /// journal.
+    private static func withJournal<Value: Sendable>(_ body: @escaping @Sendable (OpaquePointer?) throws -> Value)
+        async throws -> Value
+    {
+        try await withCheckedThrowingContinuation { done in
+            DispatchQueue(label: "journal reader").async {
+                let result = Result {
+                    var journal: OpaquePointer?
+                    let flags = Int32(SD_JOURNAL_LOCAL_ONLY | SD_JOURNAL_ALL_NAMESPACES)
+                    try check(holdfast_sd_journal_open_namespace(&journal, nil, flags))
+                    defer { holdfast_sd_journal_close(journal) }
+                    return try body(journal)
+                }
+                done.resume(with: result)
+            }
         }
     }
 
@@ -81,7 +110,7 @@ public struct JournalQuery: Sendable, Hashable {
     {
         struct Complete: Error {}
         var query = JournalQuery(matching: self.alternatives)
-        query.isNewestFirst = true
+        (query.isNewestFirst, query.selectedFields) = (true, self.selectedFields)
         let entries = Locked<[JournalEntry]>([])
         do {
             try await query.read { entry in
@@ -96,16 +125,13 @@ public struct JournalQuery: Sendable, Hashable {
     private final class Reader: Sendable {
         let isCancelled = Atomic(false)
 
-        func read(_ query: JournalQuery, follow: Bool, _ body: (JournalEntry) throws -> Void) throws {
-            var journal: OpaquePointer?
-            try check(
-                holdfast_sd_journal_open_namespace(
-                    &journal,
-                    nil,
-                    Int32(SD_JOURNAL_LOCAL_ONLY | SD_JOURNAL_ALL_NAMESPACES)
-                )
-            )
-            defer { holdfast_sd_journal_close(journal) }
+        func read(
+            _ query: JournalQuery,
+            from journal: OpaquePointer?,
+            follow: Bool,
+            _ body: (JournalEntry) throws -> Void
+        ) throws {
+            let fields = query.selectedFields?.map { (name: $0, bytes: Array($0.utf8)) }
             // Asking for the descriptor makes libsystemd watch the journal's files. Do this before reading, so that the
             // reader notices if journald switches to a new file.
             if follow { try check(holdfast_sd_journal_get_fd(journal)) }
@@ -118,7 +144,7 @@ public struct JournalQuery: Sendable, Hashable {
                     if case .after(let cursor) = query.start, holdfast_sd_journal_test_cursor(journal, cursor) > 0 {
                         continue
                     }
-                    try body(JournalEntry(currentIn: journal))
+                    try body(JournalEntry(currentIn: journal, selecting: fields))
                 } else if follow {
                     try check(holdfast_sd_journal_wait(journal, 250_000))
                 } else {
@@ -164,7 +190,9 @@ public struct JournalQuery: Sendable, Hashable {
 }
 
 extension JournalEntry {
-    fileprivate init(currentIn journal: OpaquePointer?) throws(SystemdError) {
+    fileprivate init(currentIn journal: OpaquePointer?, selecting selected: [(name: String, bytes: [UInt8])]?)
+        throws(SystemdError)
+    {
         var cursor: UnsafeMutablePointer<CChar>?
         defer { free(cursor) }
         var microseconds: UInt64 = 0
@@ -173,15 +201,21 @@ extension JournalEntry {
         self.init(
             cursor: cursor.map { String(cString: $0) } ?? "",
             time: Date(timeIntervalSince1970: Double(microseconds) / 1e6),
-            fields: [:]
+            fields: Dictionary(minimumCapacity: 12)
         )
         var (data, count): (UnsafeRawPointer?, Int) = (nil, 0)
         while holdfast_sd_journal_enumerate_available_data(journal, &data, &count) > 0 {
             let bytes = UnsafeRawBufferPointer(start: data, count: min(count, 64 << 10))
             let name = bytes.prefix { $0 != UInt8(ascii: "=") }
-            self.fields[String(decoding: name, as: UTF8.self), default: []].insert(
-                String(decoding: bytes.dropFirst(name.count + 1), as: UTF8.self)
-            )
+            let key =
+                if let selected {
+                    selected.first { $0.bytes.count == name.count && $0.bytes.elementsEqual(name) }?.name
+                } else {
+                    String(decoding: name, as: UTF8.self) as String?
+                }
+            guard let key else { continue }
+            let value = UnsafeRawBufferPointer(rebasing: bytes.dropFirst(name.count + 1))
+            self.fields[key, default: []].insert(String(decoding: value, as: UTF8.self))
         }
     }
 }

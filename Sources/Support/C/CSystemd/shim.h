@@ -55,6 +55,8 @@ ON_DEMAND(sd_journal_get_realtime_usec, (sd_journal *journal, uint64_t *time), j
 ON_DEMAND(sd_journal_add_match, (sd_journal *journal, const void *data, size_t size), journal, data, size)
 ON_DEMAND(sd_journal_add_disjunction, (sd_journal *journal), journal)
 ON_DEMAND(sd_journal_enumerate_available_data, (sd_journal *journal, const void **data, size_t *size), journal, data, size)
+ON_DEMAND(sd_journal_query_unique, (sd_journal *journal, const char *field), journal, field)
+ON_DEMAND(sd_journal_enumerate_available_unique, (sd_journal *journal, const void **data, size_t *size), journal, data, size)
 #undef ON_DEMAND
 
 static inline void holdfast_sd_journal_close(sd_journal *journal) {
