@@ -17,7 +17,7 @@ final class WorkerHandle: TaskExecutor {
     let share = WorkerThreads.Share()
 
     var generation: Int { self.log.generation }
-    private var readiness: Readiness { self.manifold.readiness }
+    var readiness: Readiness { self.manifold.readiness }
 
     init(id: ManifoldID, manifold: SharedManifold, log: WorkerLog, engine: EngineRunner, coverages: [Coverage] = []) {
         self.id = id
@@ -250,92 +250,4 @@ private struct UnexpectedReturn: ExitError, CustomStringConvertible {
     let isNormalInShutdown = true
     let isEndOfBatch = false
     let description = "it returned although it was not asked to stop; declare work that ends as a job"
-}
-
-// MARK: Probes
-
-/// Runs the readiness and liveness checks of a worker. These checks do not wait behind the worker's other tasks, so a
-/// busy worker does not count as stuck.
-final class ProbeExecutor: TaskExecutor {
-    let worker: WorkerHandle
-
-    init(_ worker: WorkerHandle) { self.worker = worker }
-
-    func enqueue(_ job: consuming ExecutorJob) { WorkerThreads.shared.enqueue(job, of: self) }
-}
-
-/// The probe did not return in time.
-struct ProbeTimeout: Error, CustomStringConvertible {
-    let limit: Duration
-    var description: String { "no answer within \(self.limit)" }
-}
-
-extension WorkerHandle {
-    /// The minimum time between two calls of a probe, even if the manifold declares a shorter time. Otherwise, a probe
-    /// that throws immediately could keep a CPU core busy.
-    private static let shortestPause = Duration.milliseconds(1)
-
-    /// Starts a task that calls the probe until it succeeds, and then checks the liveness. The task ends when the
-    /// worker ends or is asked to stop.
-    private func startChecks(_ started: Manifold.StartedWorker) {
-        let pause: Duration? = if case .probed(let pause, _) = self.readiness { pause } else { nil }
-        guard pause != nil || self.liveness != nil else { return }
-        // This task is not detached, so that it inherits the worker's logger as `Logger.current`.
-        let task = Task(executorPreference: ProbeExecutor(self)) {
-            if let pause, let probe = started.probe {
-                await self.callUntilReady(probe, every: max(pause, Self.shortestPause), output: started.output)
-            }
-            await self.checkLiveness(of: started)
-        }
-        let isNeeded = self.tasks.state.withLock { state -> Bool in
-            guard state.stage == .worker, state.phase != .stopping else { return false }
-            state.probeTask = task
-            return true
-        }
-        if !isNeeded { task.cancel() }
-    }
-
-    private func cancelProbe() {
-        self.cancelLater(self.tasks.state.withLock { $0.probeTask.take() })
-    }
-
-    @concurrent
-    private func callUntilReady(
-        _ probe: @escaping @Sendable @concurrent () async throws -> Void,
-        every pause: Duration,
-        output: @Sendable () -> any Output
-    ) async {
-        var lastText: String?
-        try? await ProbeRules.waitUntilReady(every: pause, clock: self.engine.clock) { limit in
-            do { try await self.call(probe, within: limit) } catch {
-                try Task.checkCancellation()
-                // If the same error is repeated, report it only once.
-                let text = KnownSecrets.hide(in: error.readableText)
-                if exchange(&lastText, with: text) != text { self.sendUnlessEnded(.probeFailed(text)) }
-                return text
-            }
-            return nil
-        }
-        if !Task.isCancelled { self.sendUnlessEnded(.ready(output: output())) }
-    }
-
-    private func call(
-        _ probe: @escaping @Sendable @concurrent () async throws -> Void,
-        within limit: Duration
-    ) async throws {
-        let clock = self.engine.clock
-        let deadline = clock.elapsed + limit
-        let attempt = Task(executorPreference: ProbeExecutor(self)) { try await probe() }
-        let timeout = clock.call(at: deadline) { self.cancelLater(attempt) }
-        defer { timeout.cancel() }
-        do {
-            try await withTaskCancellationHandler {
-                try await attempt.value
-            } onCancel: {
-                attempt.cancel()
-            }
-        } catch is CancellationError where clock.elapsed >= deadline {
-            throw ProbeTimeout(limit: limit)
-        }
-    }
 }
