@@ -51,6 +51,7 @@ import Testing
                 clock.advance(by: .seconds(10))
             }
             #expect(await engine.report()["a"]?.lastError?.hasPrefix("its liveness probe fails") == true)
+            gate.open()
         }
     }
 

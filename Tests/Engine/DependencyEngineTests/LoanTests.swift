@@ -282,7 +282,7 @@ import Testing
                 try await end.value()
             }
             await self.journal.wait(for: "cancelled")
-            #expect(try await engine.why("a").reason == "waits for a request to end")
+            #expect(try await engine.why("a").reason.contains("waits for a request to end"))
             end.complete(.success(()))
             try await request
             try await engine.ready(.a)
@@ -327,10 +327,10 @@ import Testing
             await self.journal.wait(for: "cancelled")
             #expect(self.journal.lines == ["cancelled"])
             if isStuck {
-                try await until(engine) { name == "leader" || $0["store"]?.state == .waiting }
+                try await until(engine) { name == "store" || $0["store"]?.state == .waiting }
                 clock.advance(by: .seconds(5))
                 await self.journal.wait(for: "expires 1")
-                #expect(await engine.report()[name]?.abandoned == 1)
+                try await until(engine) { $0[name]?.abandoned == 1 }
             }
             end.complete(.success(()))
             try await request

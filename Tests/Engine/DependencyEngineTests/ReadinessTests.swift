@@ -125,7 +125,7 @@ private struct Serving: Service {
         }
     }
 
-    @Test("a probe that ignores its cancellation delays neither a restart nor the end of the engine")
+    @Test("a worker restarts only when its cancelled probe has ended")
     func probeIgnoresCancellation() async throws {
         let journal = Journal()
         let gate = StopSignal.standalone()
@@ -141,6 +141,9 @@ private struct Serving: Service {
             try await until(engine) { $0["a"]?.state == .started }
             await journal.wait(for: "try")
             clock.advance(by: .seconds(5))
+            await journal.wait(for: "end a")
+            #expect(await engine.report()["a"]?.state == .stopping)
+            gate.stop()
             try await until(engine) { $0["a"]?.state == .backingOff }
             #expect(
                 await engine.report()["a"]?.lastError
@@ -150,7 +153,6 @@ private struct Serving: Service {
             await journal.wait(for: "try", count: 2)
         }
         #expect(journal.count("end a") == 2)
-        gate.stop()
     }
 
     @Test("a probe ends when its worker stops")

@@ -125,7 +125,7 @@ extension EngineRunner {
             // The wait ends early if the worker now waits for the caller, for example because a shutdown has begun.
             guard self.slots[worker.id].handle !== worker else { return }
             let (error, isLate, hasCancelledLoans) = worker.tasks.state.withLock {
-                ($0.error, $0.stage != .ended || $0.isCancelled && !wasStarting, $0.hasCancelledLoans)
+                ($0.error, $0.activityCount > 0 || $0.isCancelled && !wasStarting, $0.hasCancelledLoans)
             }
             if hasCancelledLoans { problems[worker.log.manifold] = "a call of withValue had to be cancelled" }
             if isLate { problems[worker.log.manifold] = "it did not end in time" }

@@ -125,13 +125,13 @@ extension EngineRunner {
     private func beginLoan(from worker: WorkerHandle) throws(EngineError) -> Loan {
         let own = worker.manifold.isJob ? nil : worker.tasks.state.withLock { $0.ownCoverage }
         let loan = Loan(lender: worker, coverages: worker.coverages + [own].compactMap(\.self))
-        // Add the loan before the check. If the permit is lost after the check, its holder then finds the loan. And a
-        // lender that has not ended still keeps the holder from releasing the permit.
+        guard worker.beginActivity() else { throw .notReady(manifold: worker.log.manifold, cause: "it has ended") }
+        // Add the loan before the check. If the permit is lost after the check, its holder then finds the loan.
         for coverage in loan.coverages { coverage.add(loan) }
-        let hasEnded = worker.tasks.state.withLock { $0.stage == .ended }
-        if let lost = loan.coverages.first(where: { $0.permit.isLost || hasEnded }) {
+        if let lost = loan.coverages.first(where: \.permit.isLost) {
             for coverage in loan.coverages { coverage.remove(loan) }
-            throw .notReady(manifold: worker.log.manifold, cause: hasEnded ? "it has ended" : lost.permit.endReason)
+            worker.endActivity()
+            throw .notReady(manifold: worker.log.manifold, cause: lost.permit.endReason)
         }
         self.slots[worker.id].loans[ObjectIdentifier(loan)] = loan
         self.machine.beginLoan(of: worker.id)
@@ -143,6 +143,7 @@ extension EngineRunner {
         let id = loan.lender.id
         let wasAbandoned = self.slots[id].loans.removeValue(forKey: ObjectIdentifier(loan)) == nil
         for coverage in loan.coverages { coverage.remove(loan) }
+        if !wasAbandoned { loan.lender.endActivity() }
         // If the worker is not stopping, the end of a loan only changes a counter. `process` would needlessly wake the
         // readers of `changes()` then.
         if !wasAbandoned, self.machine.nodes[id].isRunning { return self.machine.endLoans(of: id) }

@@ -38,6 +38,7 @@ extension EngineRunner {
             case .abandonLoans(let id):
                 for loan in exchange(&self.slots[id].loans, with: [:]).values {
                     for coverage in loan.coverages { coverage.abandon(loan) }
+                    loan.lender.endActivity()
                 }
             case .event(let event): self.report(event)
             case .finished: self.finish()

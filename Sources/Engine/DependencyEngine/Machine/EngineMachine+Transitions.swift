@@ -110,7 +110,7 @@ extension EngineMachine {
         case (.running(.starting), .worker(.awaitsInput(let name))),
             (.running(.started), .worker(.awaitsInput(let name))):
             self.awaitInput(name, of: id)
-        case (.stopping, .worker(.lostPermitOfLoans)): self.cancelLoans(of: id)
+        case (.stopping, .worker(.cancelsLoans)): self.cancelLoans(of: id)
         case (.running, .worker(.holdsPermit)): self.beginTenure(of: id)
         case (_, .worker(.externalWorkIsEnding(let work, let survivor))):
             self.endingWork[id, default: [:]].updateValue(survivor, forKey: work)

@@ -32,8 +32,8 @@ package enum WorkerMessage: Sendable {
     case holdsPermit
     /// The lease that the worker works under is lost (see `Permit`), so the engine must cancel the worker now.
     case lostPermit
-    /// A lease that covers the worker's output is lost, so the engine must cancel the loans of that output now.
-    case lostPermitOfLoans
+    /// The engine must cancel the loans of the worker's output now: `run` has ended, or a lease that covers it is lost.
+    case cancelsLoans
     /// The worker returned after the request to drain or to stop.
     case ended
     // The following cases are rare. `indirect` stores their values separately, so that all other messages use less

@@ -163,20 +163,14 @@ extension EngineRunner {
         var (report, handles) = await self.reportAndHandles()
         let (answers, continuation) = AsyncStream.makeStream(of: (name: String, details: [String: String]).self)
         var missing: [String: String] = [:]
-        var tasks: [Task<Void, Never>] = []
+        var tasks: [Task<Void, any Error>] = []
         for (name, handle) in handles {
-            switch handle.beginReport() {
+            switch handle.askForReport({ continuation.yield((name, $0.mapValues(KnownSecrets.hide))) }) {
             case .unsupported: continue
             case .busy: missing[name] = "has not answered an earlier request yet"
-            case .ask(let report):
+            case .asked(let task):
                 missing[name] = "did not answer within \(time)"
-                tasks.append(
-                    Task.detached(name: name, executorPreference: handle) {
-                        let details = await withLogger(handle.log.makeLogger()) { _ in await report() }
-                        handle.endReport()
-                        continuation.yield((name, details.mapValues(KnownSecrets.hide)))
-                    }
-                )
+                tasks.append(task)
             }
         }
         var details: [String: [String: String]] = [:]
@@ -227,19 +221,24 @@ extension WorkerHandle {
         case unsupported
         /// The worker has not answered an earlier request.
         case busy
-        case ask(@Sendable @concurrent () async -> [String: String])
+        case asked(Task<Void, any Error>)
     }
 
-    fileprivate func beginReport() -> ReportRequest {
-        self.tasks.state.withLock { state in
-            guard let report = state.started?.report else { return .unsupported }
-            if state.isReporting { return .busy }
-            state.isReporting = true
-            return .ask(report)
+    /// Asks the worker for its report in a new task, which passes the result to `answer`.
+    fileprivate func askForReport(_ answer: @escaping @Sendable ([String: String]) -> Void) -> ReportRequest {
+        guard let report = self.started?.report else { return .unsupported }
+        if self.tasks.state.withLock({ exchange(&$0.isReporting, with: true) }) { return .busy }
+        let task = self.startActivity(on: self, inheritsContext: false) {
+            let details = await report()
+            self.tasks.state.withLock { ($0.isReporting, $0.reportTask) = (false, nil) }
+            answer(details)
         }
-    }
-
-    fileprivate func endReport() {
-        self.tasks.state.withLock { $0.isReporting = false }
+        guard let task else { return .unsupported }
+        let hasEnded = self.tasks.state.withLock { state in
+            if state.isReporting { state.reportTask = task }
+            return state.stage == .ended
+        }
+        if hasEnded { self.cancelLater(task) }
+        return .asked(task)
     }
 }

@@ -89,7 +89,7 @@ extension WorkerHandle {
             // Run the probe in its own task and do not await that task, because the probe may be stuck like its worker.
             // The result stays a time-out unless the probe returns within `limit`.
             let error = Locked<(any Error)?>(ProbeTimeout(limit: limit))
-            let call = Task(executorPreference: ProbeExecutor(self)) {
+            let call = try self.startProbe {
                 do {
                     if isChecked { try await started.probe?() }
                     error.withLock { $0 = nil }

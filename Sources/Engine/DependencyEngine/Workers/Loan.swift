@@ -19,7 +19,7 @@ final class Loan: Covered {
 
     func cancel() { self.isCancelled.complete(.success(true)) }
 
-    func permitWasLost() { self.lender.sendUnlessEnded(.lostPermitOfLoans) }
+    func permitWasLost() { self.lender.sendUnlessEnded(.cancelsLoans) }
 
     /// Runs `body` with the caller's isolation. It gets a child task, so that `cancel` does not cancel the caller.
     ///

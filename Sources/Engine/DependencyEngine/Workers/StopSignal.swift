@@ -51,9 +51,20 @@ struct WorkerTasks: Sendable {
         case startFunction, worker, ended
     }
 
+    /// The failure with which a worker has ended. This is a class, so that all other workers use less memory.
+    final class LastWords: Sendable {
+        let failure: MachineFailure
+
+        init(_ failure: MachineFailure) { self.failure = failure }
+    }
+
     struct State {
         var phase = Phase.running
         var stage = Stage.startFunction
+        /// How many of the worker's activities run; see `WorkerHandle.beginActivity()`.
+        var activityCount: Int32 = 1
+        /// What to report when the last activity has ended.
+        var lastWords: LastWords?
         /// The task that currently runs the start function or the worker.
         var task: Task<Void, Never>?
         /// Whether the engine has cancelled the code that runs now, which is first the start function and later the
@@ -88,6 +99,8 @@ struct WorkerTasks: Sendable {
         var tenures: [TenureID] = []
         /// Whether `StartedWorker.report` was called and has not returned yet.
         var isReporting = false
+        /// The task of that call.
+        var reportTask: Task<Void, any Error>?
         /// Whether the worker has used a thread for some seconds without a pause.
         var hasBlockedThread = false
         /// The values of the inputs, until `WorkerHandle` removes them from here and passes them to the start function.

@@ -41,6 +41,16 @@ extension WorkerHandle {
         if !isNeeded { task.cancel() }
     }
 
+    /// Begins one call of a probe. Throws `CancellationError` if the worker was asked to stop, or has ended.
+    func startProbe(_ probe: @escaping @Sendable @concurrent () async throws -> Void) throws -> Task<Void, any Error> {
+        guard self.tasks.phase != .stopping,
+            let task = self.startActivity(on: ProbeExecutor(self), inheritsContext: true, probe)
+        else {
+            throw CancellationError()
+        }
+        return task
+    }
+
     func cancelProbe() {
         self.cancelLater(self.tasks.state.withLock { $0.probeTask.take() })
     }
@@ -62,7 +72,7 @@ extension WorkerHandle {
             }
             return nil
         }
-        if !Task.isCancelled { self.sendUnlessEnded(.ready(output: output())) }
+        if !Task.isCancelled { self.asActivity { self.sendUnlessEnded(.ready(output: output())) } }
     }
 
     private func call(
@@ -71,16 +81,11 @@ extension WorkerHandle {
     ) async throws {
         let clock = self.engine.clock
         let deadline = clock.elapsed + limit
-        let attempt = Task(executorPreference: ProbeExecutor(self)) { try await probe() }
+        let attempt = try self.startProbe(probe)
         let timeout = clock.call(at: deadline) { self.cancelLater(attempt) }
         defer { timeout.cancel() }
-        do {
-            try await withTaskCancellationHandler {
-                try await attempt.value
-            } onCancel: {
-                attempt.cancel()
-            }
-        } catch is CancellationError where clock.elapsed >= deadline {
+        do { try await attempt.valueForwardingCancellation } catch is CancellationError where clock.elapsed >= deadline
+        {
             throw ProbeTimeout(limit: limit)
         }
     }

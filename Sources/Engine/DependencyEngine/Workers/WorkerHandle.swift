@@ -40,11 +40,16 @@ final class WorkerHandle: TaskExecutor {
         // enlarge the task's stack for as long as the worker runs.
         await withOwnGracefulShutdown { shutDown in
             self.callAtStop(shutDown)
-            withLogger(self.log.makeLogger()) { _ in
-                WorkerContext.$current.withValue(self.context()) {
-                    guard !self.coverages.isEmpty else { return self.createTask(for: nil) }
-                    Permits.$current.withValue(.current.adding(self.coverages)) { self.createTask(for: nil) }
-                }
+            self.withContext { self.createTask(for: nil) }
+        }
+    }
+
+    /// Calls `body` with the worker's logger, context and permits. The tasks that it creates inherit them.
+    func withContext<Value>(_ body: () -> Value) -> Value {
+        withLogger(self.log.makeLogger()) { _ in
+            WorkerContext.$current.withValue(self.context()) {
+                guard !self.coverages.isEmpty else { return body() }
+                return Permits.$current.withValue(.current.adding(self.coverages), operation: body)
             }
         }
     }
@@ -91,11 +96,7 @@ final class WorkerHandle: TaskExecutor {
         self.tasks.advance(to: phase)
         guard phase == .stopping else { return }
         self.cancelProbe()
-        Task.detached(executorPreference: self) {
-            withLogger(self.log.makeLogger()) { _ in
-                WorkerContext.$current.withValue(self.context()) { self.beginGracefulShutdown() }
-            }
-        }
+        Task.detached(executorPreference: self) { self.asActivity { self.withContext(self.beginGracefulShutdown) } }
     }
 
     /// Cancels the start function or the worker, whichever runs now.
@@ -173,7 +174,7 @@ final class WorkerHandle: TaskExecutor {
             )
         }
         self.tasks.state.withLock { $0.hasCalledReady = true }
-        if let started = self.started { self.sendUnlessEnded(.ready(output: started.output())) }
+        if let started = self.started { self.asActivity { self.sendUnlessEnded(.ready(output: started.output())) } }
     }
 
     private func reportStart(_ started: Manifold.StartedWorker) {
@@ -218,9 +219,8 @@ final class WorkerHandle: TaskExecutor {
             return state.error
         }
         self.cancelProbe()
-        for coverage in self.coverages { coverage.remove(self) }
-        guard let error else { return self.send(.ended) }
-        self.send(.failed(MachineFailure(error, classify: self.manifold.classify)))
+        self.cancelLater(self.tasks.state.withLock { $0.reportTask.take() })
+        self.endMainActivity(error.map { MachineFailure($0, classify: self.manifold.classify) })
     }
 
     /// Called when the worker has used a thread for some seconds without a pause. Only the first call has an effect.
@@ -240,13 +240,13 @@ final class WorkerHandle: TaskExecutor {
         self.tasks.state.withLock { if $0.stage != .ended { self.send(message) } }
     }
 
-    private func send(_ message: WorkerMessage) {
+    func send(_ message: WorkerMessage) {
         self.engine.post(.worker(self.id, generation: self.generation, message))
     }
 }
 
 /// The failure of a worker that has returned before the request to stop.
-private struct UnexpectedReturn: ExitError, CustomStringConvertible {
+struct UnexpectedReturn: ExitError, CustomStringConvertible {
     let isNormalInShutdown = true
     let isEndOfBatch = false
     let description = "it returned although it was not asked to stop; declare work that ends as a job"
