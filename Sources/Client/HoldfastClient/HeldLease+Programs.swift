@@ -29,13 +29,14 @@ extension HeldLease {
 
     /// Explains why one of the `programDeadlines` has passed.
     package var lossDescription: String {
-        "the lease \(self.lease) was lost: \(self.status.endReason ?? self.expiryReason)"
+        if self.status.hasResigned, self.isSafe { return "a worker has asked to release the lease \(self.lease)" }
+        return "the lease \(self.lease) was lost: \(self.status.endReason ?? self.expiryReason)"
     }
 
     /// Releases the lease. Returns a warning if the revoke has failed, so that the next holder must wait until the
     /// lease expires.
     package func releaseOrWarning() async -> String? {
-        await self.release() || self.safeUntil <= .now ? nil : self.releaseWarning
+        await self.releaseNow() || self.safeUntil <= .now ? nil : self.releaseWarning
     }
 
     package var releaseWarning: String { "could not revoke the lease \(self.lease); it becomes free when it expires" }

@@ -17,6 +17,8 @@ public final class HeldLease: Sendable {
         var isInGracePeriod = false
         /// Why the client cannot log in. Nil if no log-in has failed since the latest extension.
         var logInFailure: String?
+        /// Whether a worker has called `release()` on the lease of a leadership.
+        var hasResigned = false
     }
 
     private struct State {
@@ -24,6 +26,7 @@ public final class HeldLease: Sendable {
         var observers: [Int: @Sendable () -> Void] = [:]
         var timer: TimerID?
         var lastObserver = 0
+        var belongsToEngine = false
     }
 
     /// The lease.
@@ -112,15 +115,35 @@ public final class HeldLease: Sendable {
 
     /// Why the holder should stop: the lease has ended, or an operator or a candidate has requested it. Nil if the
     /// holder can continue.
-    package var reasonToHandOver: String? { self.status.endReason ?? (self.isRevoked ? self.expiryReason : nil) }
+    package var reasonToHandOver: String? {
+        let status = self.status
+        return status.endReason
+            ?? (status.hasResigned ? Self.releaseReason : status.isRevoked ? self.expiryReason : nil)
+    }
+
+    private static let releaseReason = "it was released"
+
+    /// Leaves the release to an engine, which first stops the work that the lease covers.
+    package func entrustToEngine() { self.state.withLock { $0.belongsToEngine = true } }
 
     /// Stops extending the lease and revokes it, so that others can claim it.
     ///
     /// This also works in a cancelled task, and takes at most 5 s.
     ///
+    /// If an engine's leadership provides the lease, this method only asks for the end of the tenure, and returns true
+    /// at once. The engine stops the workers that need the lease, revokes it, and waits for it again.
+    ///
     /// - Returns: false if no controller has answered in time. The client then keeps trying in the background.
     @discardableResult
     public func release() async -> Bool {
+        guard self.state.withLock({ $0.belongsToEngine }) else { return await self.releaseNow() }
+        self.change { $0.hasResigned = true }
+        return true
+    }
+
+    /// Releases the lease, even if it belongs to an engine.
+    @discardableResult
+    func releaseNow() async -> Bool {
         // Wait for the revoke only as long as the lease would last anyway, but for at least 1 s and at most
         // `defaultTimeout`.
         await self.release(within: min(max(self.safeUntil - .now, .seconds(1)), LeaseClient.defaultTimeout))
@@ -133,7 +156,7 @@ public final class HeldLease: Sendable {
     }
 
     /// Tells all users of the lease to stop. The client still extends the lease until it is released.
-    package func stopUsing() { self.end(because: "it was released", isLoss: false) }
+    package func stopUsing() { self.end(because: Self.releaseReason, isLoss: false) }
 
     /// Gives up the lease without revoking it now, so that no other holder gets the lease before `safeUntil`.
     package func letExpire() {
@@ -142,7 +165,7 @@ public final class HeldLease: Sendable {
         // This lease belongs to a session, so it does not expire by itself while the session lasts. Revoke the lease
         // instead, as soon as `safeUntil` has passed.
         let loop = self.context.loop
-        loop.schedule(after: self.safeUntil.timeLeft) { loop.start { await self.release() } }
+        loop.schedule(after: self.safeUntil.timeLeft) { loop.start { await self.releaseNow() } }
     }
 
     /// The reason to report if the lease is lost because `safeUntil` passes.

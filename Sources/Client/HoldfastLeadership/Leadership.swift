@@ -16,6 +16,8 @@ extension Manifold {
     /// passed, only the fencing token protects the data that these workers change. External programs of these workers
     /// receive the fencing token, and are stopped before the lease expires, even if this process is frozen.
     ///
+    /// To step down, call `HeldLease.release()` on the value. The tenure then ends in the same order.
+    ///
     /// While another program leads, the manifold waits and counts as healthy, and `Engine.why` names the leader.
     public static func leadership<each I: Input>(
         _ resource: Resource<HeldLease>,

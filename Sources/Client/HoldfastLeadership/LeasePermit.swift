@@ -10,7 +10,12 @@ import ProcessWorkers
 struct LeasePermit: ProgramPermit {
     let held: HeldLease
     let record: FailureRecord?
-    var slot = 1
+    let slot: Int
+
+    init(held: HeldLease, record: FailureRecord?, slot: Int = 1) {
+        (self.held, self.record, self.slot) = (held, record, slot)
+        held.entrustToEngine()
+    }
 
     var lease: LeaseEnvironment.Lease { self.held.asSeenByProgram(slot: self.slot) }
     var deadlines: ProgramDeadlines { self.held.programDeadlines(stopsOnRequest: false) }
