@@ -10,7 +10,7 @@ extension Engine {
     /// - Throws: `EngineError` if the graph is not valid, or if one of its names or prefixes is in use. Nothing is
     ///   added then. The same error if the calling worker's tenure has ended, or if its scope was removed.
     public func install(_ graph: Graph) async throws {
-        try await self.runner.install(graph, by: self.installer)
+        try await self.runner.install(graph, by: self.caller)
     }
 
     /// Adds a graph that consists of these manifolds.
@@ -51,7 +51,7 @@ extension Engine {
         try await self.runner.update(
             prefix,
             to: Graph(prefix: prefix, fileID: fileID, line: line, graph),
-            by: self.installer
+            by: self.caller
         )
     }
 
@@ -69,7 +69,7 @@ extension Engine {
         try await self.runner.update(
             prefix,
             to: Graph(prefix: prefix, fileID: fileID, line: line) { try manifold() },
-            by: self.installer
+            by: self.caller
         )
     }
 
@@ -84,15 +84,22 @@ extension Engine {
     ///   not stop cleanly, or if a loan of its value has to be cancelled. That worker is still removed.
     public func uninstall(_ name: String) async throws { try await self.runner.uninstall(name, through: self) }
 
-    /// The caller of a change of the graph. A covered worker can also call the engine of an uncovered helper, so the
-    /// tenures of the worker that runs the current task count too.
-    fileprivate var installer: Caller {
-        guard let context = WorkerContext.current, context.log.engine === self.runner.workerLog else {
-            return self.caller
+    /// The caller of any call that changes the graph. It has the scope and the tenures of the engine's owner. A covered
+    /// task can also call the engine of an uncovered helper, so the tenures of its worker and of its loans count too.
+    var caller: Caller {
+        var caller = self.owner
+        if let context = self.callingWorker {
+            caller.tenures.appendNew(context.stop.state.state.withLock { $0.installTenures })
         }
-        var caller = self.caller
-        caller.tenures.appendNew(context.stop.state.state.withLock { $0.tenures })
+        for loan in Loan.enclosing where loan.lender.engine === self.runner {
+            caller.tenures.appendNew(loan.installTenures)
+        }
         return caller
+    }
+
+    /// The worker that runs the current task, if it belongs to this engine.
+    var callingWorker: WorkerContext? {
+        WorkerContext.current.flatMap { $0.log.engine === self.runner.workerLog ? $0 : nil }
     }
 }
 
@@ -110,7 +117,7 @@ extension EngineRunner {
     }
 
     fileprivate func uninstall(_ name: String, through engine: Engine) async throws {
-        let plan = try self.machine.plan(removing: name, by: engine.installer)
+        let plan = try self.machine.plan(removing: name, by: engine.caller)
         // An earlier update may have removed workers that are still stopping.
         let earlier = plan.previousPrefixes.min().map(self.machine.scopes.manifolds) ?? []
         let ids = plan.previous.union(earlier.filter { self.machine.futureManifold($0, without: []) == nil })

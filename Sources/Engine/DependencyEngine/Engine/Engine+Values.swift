@@ -7,7 +7,7 @@ extension Engine {
     /// The worker can stop while the caller uses the value, and no lease covers that use. To prevent that, declare an
     /// input or use `withValue(of:within:isolation:_:)`.
     public func currentValue<Value>(of resource: Resource<Value>) async -> Value? {
-        await self.runner.currentValue(of: resource, for: self.caller)
+        await self.runner.currentValue(of: resource, for: self.owner)
     }
 
     /// Waits until a manifold is ready, and returns what it provides; see `currentValue(of:)`.
@@ -15,7 +15,7 @@ extension Engine {
     /// - Throws: The errors of `ready(_:within:)`, or `EngineError.Code.typeMismatch`. During a shutdown,
     ///   `EngineError.Code.ended` instead of waiting.
     public func value<Value>(of resource: Resource<Value>, within limit: Duration? = nil) async throws -> Value {
-        try await self.runner.value(of: resource, within: limit, for: self.caller)
+        try await self.runner.value(of: resource, within: limit, for: self.owner)
     }
 
     /// Lends what a manifold provides to `body`, and keeps its worker from stopping until `body` returns.
@@ -84,7 +84,7 @@ extension EngineRunner {
     fileprivate func lend<Value>(_ resource: Resource<Value>, within limit: Duration?, through engine: Engine)
         async throws -> (Value, Loan)
     {
-        let name = self.machine.fullName(of: resource.name, for: engine.caller)
+        let name = self.machine.fullName(of: resource.name, for: engine.owner)
         let request = CheckedWait(purpose: .loan(name), task: CallingTask(of: engine))
         let deadline = limit.map { self.clock.elapsed + $0 }
         while true {
@@ -124,7 +124,12 @@ extension EngineRunner {
 
     private func beginLoan(from worker: WorkerHandle) throws(EngineError) -> Loan {
         let own = worker.manifold.isJob ? nil : worker.tasks.state.withLock { $0.ownCoverage }
-        let loan = Loan(lender: worker, coverages: worker.coverages + [own].compactMap(\.self))
+        let node = self.machine.nodes[worker.id]
+        let loan = Loan(
+            lender: worker,
+            coverages: worker.coverages + [own].compactMap(\.self),
+            installTenures: node.installTenures + (own == nil ? [] : [node.ownTenure ?? Tenure.ended])
+        )
         guard worker.beginActivity() else { throw .notReady(manifold: worker.log.manifold, cause: "it has ended") }
         // Add the loan before the check. If the permit is lost after the check, its holder then finds the loan.
         for coverage in loan.coverages { coverage.add(loan) }

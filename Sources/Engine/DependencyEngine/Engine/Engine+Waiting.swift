@@ -10,7 +10,7 @@ extension Engine {
     ///
     /// In a test, this method throws an error with the text of `why(_:)` instead of hanging.
     public func ready(_ names: [String], within limit: Duration? = nil) async throws {
-        try await self.runner.ready(names, within: limit, for: self.caller)
+        try await self.runner.ready(names, within: limit, for: self.owner)
     }
 
     /// Returns when all named manifolds are ready at the same time.

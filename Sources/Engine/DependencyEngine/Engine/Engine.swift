@@ -16,15 +16,16 @@ public final class Engine: Service {
     package static var version: String { "1.0.0-rc.2" }
 
     package let runner: EngineRunner
-    let caller: Caller
+    /// The worker that has received this engine. Its scope determines what names mean.
+    let owner: Caller
     /// Identifies the worker that has received this engine. Nil for the engine that a program has created.
     let worker: WorkerLog?
 
     /// The clock of the engine. Its time begins when the engine is created.
     public var clock: EngineClock { self.runner.clock }
 
-    init(_ runner: EngineRunner, caller: Caller = .creator, worker: WorkerLog? = nil) {
-        (self.runner, self.caller, self.worker) = (runner, caller, worker)
+    init(_ runner: EngineRunner, owner: Caller = .creator, worker: WorkerLog? = nil) {
+        (self.runner, self.owner, self.worker) = (runner, owner, worker)
     }
 
     /// Creates an engine without manifolds. Nothing starts before `run()`.
@@ -79,7 +80,7 @@ public final class Engine: Service {
     }
 
     /// Returns the full name of the manifold or prefix that the caller means by `name`.
-    package func fullName(of name: String) async -> String { await self.runner.fullName(of: name, for: self.caller) }
+    package func fullName(of name: String) async -> String { await self.runner.fullName(of: name, for: self.owner) }
 
     /// Runs the manifolds until a shutdown is requested or an error ends the engine. Returns when all workers have
     /// ended or were abandoned. Start functions and workers inherit the caller's task-local values.

@@ -76,7 +76,9 @@ extension EngineRunner {
             coverages: self.coverages(of: self.machine.nodes[id].tenures)
         )
         self.slots[id].handle = handle
-        if !handle.coverages.isEmpty { handle.tasks.state.withLock { $0.tenures = self.machine.nodes[id].tenures } }
+        if !handle.coverages.isEmpty {
+            handle.tasks.state.withLock { $0.installTenures = self.machine.nodes[id].installTenures }
+        }
         handle.setInputs(self.inputValues(for: id))
         self.unlaunched.append(handle)
     }
@@ -99,7 +101,7 @@ extension EngineRunner {
             entries.append(InputValues.Entry(provider: name, content: content))
         }
         if self.machine.nodes[id].manifold?.needsEngine == true {
-            let engine = Engine(self, caller: self.machine.caller(id), worker: self.slots[id].handle?.log)
+            let engine = Engine(self, owner: self.machine.caller(id), worker: self.slots[id].handle?.log)
             entries.append(InputValues.Entry(provider: "", content: .engine(engine)))
         }
         return entries

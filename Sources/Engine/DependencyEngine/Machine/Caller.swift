@@ -6,7 +6,7 @@ struct Caller: Sendable {
     var edges: [InputEdge] = []
     /// The prefixes of the blocks that contain the worker, outermost first.
     var prefixes: [String] = []
-    /// The tenures that cover the worker.
+    /// The tenures that cover what the caller installs.
     var tenures: [TenureID] = []
 
     /// The program or test that has created the engine. It works on the top level.
@@ -47,7 +47,7 @@ extension EngineMachine {
             scopes: self.nameResolver().scopes(from: manifold.prefix),
             edges: manifold.edges,
             prefixes: manifold.prefixes,
-            tenures: self.nodes[id].tenures
+            tenures: self.nodes[id].installTenures
         )
     }
 

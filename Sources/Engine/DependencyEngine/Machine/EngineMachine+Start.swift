@@ -72,7 +72,7 @@ extension EngineMachine {
         }
         self.nodes[id].canBorrow = self.canBorrow(id)
         self.nodes[id].areLoansCancelled = false
-        self.nodes[id].tenures = self.inheritedTenures(of: id)
+        (self.nodes[id].tenures, self.nodes[id].installTenures) = self.inheritedTenures(of: id)
         if self.nodes[id].isJob { for tenure in self.nodes[id].tenures { self.tenures[tenure]?.jobs.insert(id) } }
         self.setStateTimer(id, after: self.startDeadline(id))
         self.report(.starting, id)

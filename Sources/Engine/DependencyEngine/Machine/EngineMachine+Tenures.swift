@@ -3,6 +3,9 @@ typealias TenureID = Int
 
 /// The time for which one worker holds a permit, such as a lease. It ends as soon as that worker must stop.
 struct Tenure: Sendable {
+    /// Stands for a tenure that has ended.
+    static let ended: TenureID = 0
+
     let holder: ManifoldID
     /// The covered jobs. A finished job no longer uses its inputs, so it does not stop with them.
     var jobs: Set<ManifoldID> = []
@@ -22,14 +25,18 @@ extension EngineMachine {
     }
 
     /// Returns the tenures that cover a new worker: those of the providers whose outputs it receives.
-    func inheritedTenures(of id: ManifoldID) -> [TenureID] {
-        guard !self.tenures.isEmpty else { return [] }
-        var all: [TenureID] = []
+    ///
+    /// `forInstalls` leaves out those that come through a group. A server that needs all routes would otherwise lose
+    /// its tenants at the end of a tenure, only because one route has needed the permit.
+    func inheritedTenures(of id: ManifoldID) -> (all: [TenureID], forInstalls: [TenureID]) {
+        guard !self.tenures.isEmpty else { return ([], []) }
+        var (all, forInstalls): ([TenureID], [TenureID]) = ([], [])
         for input in self.nodes[id].inputs where input.isInUse {
-            all.appendNew(self.nodes[input.provider].tenures)
-            if let own = self.nodes[input.provider].ownTenure { all.appendNew([own]) }
+            let own = self.nodes[input.provider].ownTenure.map { [$0] } ?? []
+            all.appendNew(self.nodes[input.provider].tenures + own)
+            if input.group == nil { forInstalls.appendNew(self.nodes[input.provider].installTenures + own) }
         }
-        return all
+        return (all, forInstalls)
     }
 
     /// Ends the tenure of a worker that must stop or has ended, if it has one, and withdraws the results of its jobs.

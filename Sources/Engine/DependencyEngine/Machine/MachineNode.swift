@@ -114,6 +114,8 @@ package struct MachineNode: Sendable {
     var canBorrow = false
     /// The tenures that cover the latest worker, outermost first.
     var tenures: [TenureID] = []
+    /// Those of `tenures` that also cover what the worker installs.
+    var installTenures: [TenureID] = []
     /// The tenure of the permit that the running worker holds itself.
     var ownTenure: TenureID?
     /// Whether the manifold is removed or replaced as soon as its worker has ended.

@@ -15,7 +15,7 @@ extension Engine {
     ///
     /// - Throws: `EngineError.Code.unknownManifold` if the name is neither installed nor needed.
     public func why(_ name: String) async throws -> Explanation {
-        try await self.runner.why(name, for: self.caller)
+        try await self.runner.why(name, for: self.owner)
     }
 
     /// The errors that have ended the engine. `run` throws the first one. The others follow in the order in which they

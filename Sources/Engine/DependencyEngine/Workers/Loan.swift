@@ -10,11 +10,13 @@ final class Loan: Covered {
     let lender: WorkerHandle
     /// The permits that cover the value.
     let coverages: [Coverage]
+    /// The tenures that cover what the borrower installs during the loan.
+    let installTenures: [TenureID]
     /// Becomes true when the engine cancels the loan, or false when the borrower's closure returns first.
     private let isCancelled = FirstResult<Bool>()
 
-    init(lender: WorkerHandle, coverages: [Coverage]) {
-        (self.lender, self.coverages) = (lender, coverages)
+    init(lender: WorkerHandle, coverages: [Coverage], installTenures: [TenureID]) {
+        (self.lender, self.coverages, self.installTenures) = (lender, coverages, installTenures)
     }
 
     func cancel() { self.isCancelled.complete(.success(true)) }

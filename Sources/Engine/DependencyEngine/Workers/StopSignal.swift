@@ -95,8 +95,8 @@ struct WorkerTasks: Sendable {
         var followsFailure = false
         /// The permit that this worker holds; see `WorkerContext.run(under:_:)`.
         var ownCoverage: Coverage?
-        /// The tenures that cover this worker.
-        var tenures: [TenureID] = []
+        /// The tenures that cover what this worker installs.
+        var installTenures: [TenureID] = []
         /// Whether `StartedWorker.report` was called and has not returned yet.
         var isReporting = false
         /// The task of that call.
