@@ -1,4 +1,5 @@
 import HoldfastUtilities
+import Logging
 
 // All changes of the graph take two steps. `EngineMachine` first checks the change and returns a `GraphPlan`. Then
 // `apply` carries out the whole plan at once.
@@ -162,6 +163,7 @@ extension EngineRunner {
 
     @discardableResult
     func apply(_ plan: GraphPlan) -> GraphChanges {
+        self.logCovers(of: plan)
         var changes = self.machine.apply(self.addingSavedParks(to: plan), now: self.clock.elapsed)
         changes.rejected = plan.rejected
         for (prefix, error) in plan.rejected {
@@ -169,6 +171,23 @@ extension EngineRunner {
         }
         self.performChange()
         return changes
+    }
+
+    /// Logs the prefixes that a plan ties to another tenure, because their later removal can come as a surprise.
+    private func logCovers(of plan: GraphPlan) {
+        for (prefix, new) in plan.scopes where !new.tenures.isEmpty {
+            let known = [self.machine.scopes[prefix]?.declaration, new.block.container.flatMap { plan.scopes[$0] }]
+            guard !known.contains(where: { $0?.tenures == new.tenures }) else { continue }
+            let holders = new.tenures.compactMap { self.machine.tenures[$0] }.map { self.machine.nodes[$0.holder].name }
+            let event = EngineEvent(
+                at: self.clock.elapsed,
+                kind: .installed,
+                manifold: prefix,
+                engineState: self.machine.state
+            )
+            let message = "\(prefix) is covered by \(holders.abbreviated()), and is removed at the end of the tenure"
+            self.events.log(LogEntry(event: event, recorded: [], level: .info, message: message))
+        }
     }
 
     /// Returns a copy of the plan in which workers begin as parked if the agent has saved them as parked. This keeps

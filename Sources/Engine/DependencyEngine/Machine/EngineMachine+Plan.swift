@@ -57,10 +57,16 @@ extension EngineMachine {
         let prefix = caller.ownName(given)
         let tenures = try self.emptyPlan(for: caller).tenures
         var (graph, removal) = (caller.place(declared), try self.plan(removingPrefix: prefix))
-        removal.tenures = tenures
         if let old = self.scopes[prefix]?.declaration?.block {
             (graph.blocks[0].container, graph.blocks[0].neighbours) = (old.container, old.neighbours)
+            // A caller that only repeats the declaration does not tie the prefix to its own tenures.
+            if !tenures.isEmpty, let plan = try? self.plan(graph, owner: .runTime, replacing: removal),
+                self.changesNothing(plan)
+            {
+                return plan
+            }
         }
+        removal.tenures = tenures
         if let plan = try? self.plan(graph, owner: .runTime, replacing: removal) { return plan }
 
         let (outer, tenants) = graph.splittingNestedBlocks()

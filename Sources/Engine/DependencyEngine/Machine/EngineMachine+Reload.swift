@@ -91,6 +91,16 @@ extension EngineMachine {
         return changes
     }
 
+    /// Whether a plan only repeats what is installed.
+    func changesNothing(_ plan: GraphPlan) -> Bool {
+        plan.previousPrefixes == Set(plan.scopes.keys) && plan.previous.count == plan.manifolds.count
+            && plan.manifolds.allSatisfy { new in
+                guard let old = self.futureManifold(new.name, without: []) else { return false }
+                return new.value.isCompatible(with: old.value) && new.settings == old.settings
+                    && new.startsOnRequest == old.startsOnRequest
+            }
+    }
+
     /// Sets the declaration for the next start, without stopping the worker. The new declaration must have the same
     /// inputs and groups as the old declaration.
     private mutating func redeclare(_ id: ManifoldID, as manifold: SharedManifold) {
