@@ -74,8 +74,8 @@ extension Engine {
         )
     }
 
-    /// Removes a manifold, or a prefix with everything that its declaration contains, and waits until their workers
-    /// have ended.
+    /// Removes a manifold, or a prefix with everything that its declaration contains and that its workers have
+    /// installed. Waits until their workers have ended.
     ///
     /// The removed workers may have to wait for the caller: it may be one of them, use one of their values in
     /// `withValue`, or stop before them in a shutdown. This method then returns while they still run.

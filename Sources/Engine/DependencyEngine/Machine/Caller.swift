@@ -27,6 +27,7 @@ struct Caller: Sendable {
         for (index, block) in graph.blocks.enumerated() {
             graph.blocks[index].prefix = self.ownName(block.prefix)
             graph.blocks[index].container = block.container.map(self.ownName)
+            if block.container == nil { graph.blocks[index].installer = self.prefixes.last }
         }
         return graph
     }

@@ -45,7 +45,7 @@ extension EngineMachine {
         }
         guard self.scopes[name]?.declaration != nil else { throw .unknownManifold(name) }
         var plan = try self.plan(removingPrefix: name)
-        plan.previous.formUnion(self.addedManifolds(in: plan.previousPrefixes))
+        self.addInstallsOfRemovedScopes(to: &plan)
         return plan
     }
 
@@ -59,6 +59,7 @@ extension EngineMachine {
         var (graph, removal) = (caller.place(declared), try self.plan(removingPrefix: prefix))
         if let old = self.scopes[prefix]?.declaration?.block {
             (graph.blocks[0].container, graph.blocks[0].neighbours) = (old.container, old.neighbours)
+            graph.blocks[0].installer = old.installer
             // A caller that only repeats the declaration does not tie the prefix to its own tenures.
             if !tenures.isEmpty, let plan = try? self.plan(graph, owner: .runTime, replacing: removal),
                 self.changesNothing(plan)
@@ -92,6 +93,11 @@ extension EngineMachine {
     private func plan(removingPrefix prefix: String) throws(EngineError) -> GraphPlan {
         guard let declaration = self.scopes[prefix]?.declaration else { return GraphPlan() }
         guard declaration.owner == .runTime else { throw declaration.conflict }
+        return self.removal(ofBlock: prefix)
+    }
+
+    /// Returns the plan that removes what the block with this prefix has declared.
+    private func removal(ofBlock prefix: String) -> GraphPlan {
         let prefixes = self.scopes.declared(with: prefix)
         let ids = self.scopes.manifolds(under: prefix).filter {
             guard let manifold = self.futureManifold($0, without: []), !manifold.isAddedToScope else { return false }
@@ -100,12 +106,20 @@ extension EngineMachine {
         return GraphPlan(previous: Set(ids), previousPrefixes: prefixes)
     }
 
-    /// Returns the manifolds that the workers of these scopes have added to them.
-    func addedManifolds(in prefixes: Set<String>) -> [ManifoldID] {
-        prefixes.flatMap { prefix in
-            self.scopes.manifolds(under: prefix).filter {
-                let manifold = self.futureManifold($0, without: [])
-                return manifold?.isAddedToScope == true && manifold?.prefix == prefix
+    /// Makes a plan also remove the manifolds and prefixes that the workers of its removed scopes have installed.
+    func addInstallsOfRemovedScopes(to plan: inout GraphPlan) {
+        var removed = Array(plan.previousPrefixes.subtracting(plan.scopes.keys))
+        while let prefix = removed.popLast() {
+            for id in self.scopes.manifolds(under: prefix) {
+                let manifold = self.futureManifold(id, without: [])
+                if manifold?.isAddedToScope == true, manifold?.prefix == prefix { plan.previous.insert(id) }
+            }
+            for nested in self.scopes.subtree(prefix) where self.scopes[nested]?.declaration?.block.installer == prefix
+            {
+                let removal = self.removal(ofBlock: nested)
+                removed += removal.previousPrefixes.subtracting(plan.previousPrefixes)
+                plan.previous.formUnion(removal.previous)
+                plan.previousPrefixes.formUnion(removal.previousPrefixes)
             }
         }
     }
@@ -123,7 +137,7 @@ extension EngineMachine {
         guard self.acceptsManifolds else { throw .ended }
         var plan = removal
         plan.scopes.merge(ScopeDeclaration.all(in: graph, owner: owner)) { given, _ in given }
-        plan.previous.formUnion(self.addedManifolds(in: plan.previousPrefixes.subtracting(plan.scopes.keys)))
+        self.addInstallsOfRemovedScopes(to: &plan)
         try self.checkPrefixes(of: graph, owner: owner, in: plan)
         self.cover(graph.blocks, in: &plan)
         let resolver = self.nameResolver(for: graph, after: plan)

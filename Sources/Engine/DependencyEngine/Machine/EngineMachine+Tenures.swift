@@ -97,8 +97,9 @@ extension EngineMachine {
             let ids = tenure.manifolds.compactMap { self.ids[$0] }.filter {
                 self.futureManifold($0, without: []) != nil
             }
-            let previous = Set(ids).union(self.addedManifolds(in: tenure.prefixes))
-            _ = self.carryOut(GraphPlan(previous: previous, previousPrefixes: tenure.prefixes))
+            var plan = GraphPlan(previous: Set(ids), previousPrefixes: tenure.prefixes)
+            self.addInstallsOfRemovedScopes(to: &plan)
+            _ = self.carryOut(plan)
         }
     }
 }

@@ -10,6 +10,8 @@ struct PrefixBlock: Sendable {
     /// The prefixes above `prefix` that were declared side by side with this block, such as `acme` for `acme/eu`. They
     /// are not enclosing scopes.
     var neighbours: [String] = []
+    /// The scope whose worker has installed the block. The block is removed with that scope.
+    var installer: String?
 }
 
 /// Determines which calls may replace or remove a prefix.
