@@ -150,7 +150,27 @@ extension EngineRunner {
     /// - Parameter commit: makes the new settings current. Called after the graph has been checked, and before any of
     ///   its workers starts.
     package func reload(_ graph: Graph, commit: @Sendable () -> Void) throws(EngineError) -> GraphChanges {
+        try self.reload(graph, by: .creator, firstBy: nil, commit: commit)
+    }
+
+    /// - Parameter creator: set if the call creates a `ReloadableGraph`.
+    func reload(_ graph: Graph, by caller: Caller, firstBy creator: ReloadOwner?, commit: @Sendable () -> Void)
+        throws(EngineError) -> GraphChanges
+    {
+        try self.machine.checkTenures(of: caller)
+        if let creator {
+            guard caller.prefixes.isEmpty, caller.tenures.isEmpty else {
+                throw .reloadRefused("a worker in a scope or in a tenure cannot create it")
+            }
+            guard self.reloadOwner.map(creator.succeeds) != false else { throw .reloadRefused("this engine has one") }
+        }
         let plan = try self.machine.plan(reloading: graph)
+        if !caller.tenures.isEmpty,
+            let new = plan.manifolds.first(where: { !self.machine.reloadedNames.contains($0.name) })
+        {
+            throw .reloadRefused("\(new.name) would outlive the caller's tenure")
+        }
+        self.reloadOwner = creator ?? self.reloadOwner ?? .engineCreator
         commit()
         return self.apply(plan)
     }

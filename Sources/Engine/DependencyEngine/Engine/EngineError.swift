@@ -136,6 +136,14 @@ extension EngineError {
         return Self(.nameInUse, [name], "manifold \(name) declared at \(site) \(problem)")
     }
 
+    static func reloadRefused(_ reason: String) -> Self {
+        Self(
+            .nameInUse,
+            [],
+            "a ReloadableGraph belongs to the whole engine, and \(reason); use update(prefix:) instead"
+        )
+    }
+
     package static func prefixInUse(_ prefix: String, declaration: String) -> Self {
         Self(
             .nameInUse,

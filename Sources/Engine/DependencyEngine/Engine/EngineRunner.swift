@@ -39,6 +39,8 @@ package actor EngineRunner {
     /// Called with the name and the origin of a new quarantinable manifold. Returns the reason to install the manifold
     /// as parked, or nil to let it start. A name that ends with a slash stands for a prefix. Must not block.
     var parkReason: (@Sendable (String, String?) -> String?)?
+    /// Nil until the first reload.
+    var reloadOwner: ReloadOwner?
     /// The new workers whose tasks have not been created yet.
     var unlaunched: [WorkerHandle] = []
     private let launches = AsyncStream.makeStream(of: [WorkerHandle].self)
