@@ -12,9 +12,12 @@ extension Manifold {
     ///
     /// If the lease is lost, an operator or a candidate with a higher priority requests it, or the engine shuts down,
     /// the engine first stops the workers that need the resource. Then the lease is released. After a loss, the engine
-    /// cancels the workers that still run when half of `Contender.grace` has passed. When the whole grace period has
-    /// passed, only the fencing token protects the data that these workers change. External programs of these workers
+    /// cancels the workers that still run when half of `Contender.grace` has passed. External programs of these workers
     /// receive the fencing token, and are stopped before the lease expires, even if this process is frozen.
+    ///
+    /// A worker that does not end keeps the lease. If the lease is lost anyway, and the worker still runs at the end of
+    /// the grace period, **the engine ends the process**. Pass `fencedByToken: true` only if all storage that these
+    /// workers change rejects old fencing tokens. The engine then lets the lease expire, and the process continues.
     ///
     /// To step down, call `HeldLease.release()` on the value. The tenure then ends in the same order.
     ///
@@ -22,6 +25,7 @@ extension Manifold {
     public static func leadership<each I: Input>(
         _ resource: Resource<HeldLease>,
         needs input: repeat each I,
+        fencedByToken: Bool = false,
         election: @escaping @Sendable @concurrent (repeat (each I).Received) async throws -> Election,
         fileID: StaticString = #fileID,
         line: UInt = #line
@@ -30,7 +34,7 @@ extension Manifold {
             resource,
             needs: repeat each input,
             start: { (received: repeat (each I).Received) in
-                LeadershipWorker(election: try await election(repeat each received))
+                LeadershipWorker(election: try await election(repeat each received), isFencedByToken: fencedByToken)
             },
             provides: { $0.lease },
             fileID: fileID,
@@ -102,13 +106,13 @@ private struct LeadershipWorker: StandbyWorker {
 }
 
 extension LeadershipWorker {
-    init(election: Election) {
+    init(election: Election, isFencedByToken: Bool) {
         self.init { context in
             context.waits(for: "the lease \(election.lease)")
             let (held, record) = try await election.beginTenure(logger: context.logger) {
                 context.waits(for: "the lease \(election.lease): \($0)", onPurpose: $0.hasHolder)
             }
-            return LeasePermit(held: held, record: record)
+            return LeasePermit(held: held, record: record, isFencedByToken: isFencedByToken)
         }
     }
 }

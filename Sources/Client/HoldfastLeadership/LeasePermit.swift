@@ -11,9 +11,12 @@ struct LeasePermit: ProgramPermit {
     let held: HeldLease
     let record: FailureRecord?
     let slot: Int
+    let timeAfterCancellation: Duration?
 
-    init(held: HeldLease, record: FailureRecord?, slot: Int = 1) {
+    init(held: HeldLease, record: FailureRecord?, slot: Int = 1, isFencedByToken: Bool = false) {
         (self.held, self.record, self.slot) = (held, record, slot)
+        // Even with a tiny grace period, a worker that obeys its cancellation needs time to get a thread.
+        self.timeAfterCancellation = isFencedByToken ? nil : max(held.grace / 2, .milliseconds(250))
         held.entrustToEngine()
     }
 

@@ -310,12 +310,12 @@ import Testing
     // MARK: Leases
 
     @Test(
-        "a lost lease cancels its loans, and expires if one of them does not end",
+        "a lost lease cancels its loans, and with fencing it expires if one of them does not end",
         arguments: ["leader", "store"],
         [false, true]
     )
     func lostLease(name: String, isStuck: Bool) async throws {
-        let (lease, end) = (TestLease(self.journal), FirstResult<Void>())
+        let (lease, end) = (TestLease(self.journal, timeAfterCancellation: nil), FirstResult<Void>())
         let store = Manifold.computed(Resource<UInt64>("store"), needs: .leader) { $0 }
         try await withManualEngine([lease.manifold(), store]) { engine, clock in
             async let request: Void = engine.withValue(of: Resource<UInt64>(name)) { _ in

@@ -69,4 +69,14 @@ import Testing
         let (status, output) = try await self.run(name, isTerminated: expected == 0)
         #expect(status == expected, "\(output)")
     }
+
+    @Test("a worker that outlasts a lost lease ends the process")
+    func lostLease() async throws {
+        let (status, output) = try await self.run("lost-lease", isTerminated: false)
+        #expect(status == 1)
+        #expect(
+            output.contains("the worker writer has crashed the process: it was lost, and the worker writer"),
+            "\(output)"
+        )
+    }
 }

@@ -1,5 +1,6 @@
 import DependencyEngine
 import Foundation
+import HoldfastUtilities
 import Logging
 
 /// Runs an engine whose process is difficult to end, or that ends with an error. `ProcessTests` starts this program
@@ -7,6 +8,30 @@ import Logging
 @main struct EngineProcess {
     private struct Refused: Error, CustomStringConvertible {
         var description: String { "refused" }
+    }
+
+    /// A lease that is lost as soon as a worker writes under it.
+    private struct LostLease: Permit {
+        static let isWriting = FirstResult<Void>()
+
+        let endReason = "it was lost"
+        let isEnding = false
+        let isLost = false
+        let timeAfterCancellation: Duration? = .milliseconds(100)
+
+        func untilRequested() async throws { try await Self.isWriting.valueUnlessCancelled() }
+        func untilLost() -> Duration { .zero }
+        func expire() {}
+        func end(isUnused: Bool, hasFailed: Bool) {}
+    }
+
+    private struct Holder: Worker {
+        func run(_ context: WorkerContext) async throws {
+            try await context.run(under: LostLease()) {
+                context.ready()
+                await context.stop.wait()
+            }
+        }
     }
 
     /// A count that is larger than the number of threads that Swift uses for tasks, so that this many workers can block
@@ -58,6 +83,16 @@ import Logging
                     .restart(RestartPolicy(budget: 1, exhausted: .endEngine(code: 78)))
             ]
         case "fatal": [Manifold("failing") { ClosureWorker { _ in throw Verdict.fatal(Refused()) } }]
+        case "lost-lease":
+            [
+                Manifold("leader") { Holder() }.readiness(.signalled),
+                Manifold("writer", needs: Resource<Void>("leader")) { _ in
+                    ClosureWorker { _ in
+                        LostLease.isWriting.complete(.success(()))
+                        self.block()
+                    }
+                },
+            ]
         default: []
         }
     }

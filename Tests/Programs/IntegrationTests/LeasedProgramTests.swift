@@ -57,7 +57,9 @@ import Testing
         try await TestCluster.withClient(size: 1) { client, _ in
             let (leadership, end) = (Resource<HeldLease>("leadership"), FirstResult<Void>())
             let engine = try await Engine {
-                Manifold.leadership(leadership) { Election("db", client: client, as: Contender(for: .seconds(8))) }
+                Manifold.leadership(leadership, fencedByToken: true) {
+                    Election("db", client: client, as: Contender(for: .seconds(8)))
+                }
                 Manifold("stuck", needs: leadership) { _ in ClosureWorker { _ in try await end.value() } }
                     .stopping(graceful: .zero, cancelled: .zero)
             }

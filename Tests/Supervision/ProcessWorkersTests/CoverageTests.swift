@@ -33,6 +33,7 @@ private final class FakePermit: ProgramPermit {
     var endReason: String { "the test has ended the permit" }
     var isEnding: Bool { self.state.watched.current.isRequested }
     var isLost: Bool { self.state.watched.current.isLost }
+    var timeAfterCancellation: Duration? { nil }
     var ended: End? { self.ending.withLock { $0 } }
 
     func changes() -> AsyncStream<Void> {

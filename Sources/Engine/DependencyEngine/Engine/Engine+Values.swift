@@ -130,12 +130,14 @@ extension EngineRunner {
             coverages: worker.coverages + [own].compactMap(\.self),
             installTenures: node.installTenures + (own == nil ? [] : [node.ownTenure ?? Tenure.ended])
         )
-        guard worker.beginActivity() else { throw .notReady(manifold: worker.log.manifold, cause: "it has ended") }
+        guard worker.beginActivity(isLoan: true) else {
+            throw .notReady(manifold: worker.log.manifold, cause: "it has ended")
+        }
         // Add the loan before the check. If the permit is lost after the check, its holder then finds the loan.
         for coverage in loan.coverages { coverage.add(loan) }
         if let lost = loan.coverages.first(where: \.permit.isLost) {
             for coverage in loan.coverages { coverage.remove(loan) }
-            worker.endActivity()
+            worker.endActivity(isLoan: true)
             throw .notReady(manifold: worker.log.manifold, cause: lost.permit.endReason)
         }
         self.slots[worker.id].loans[ObjectIdentifier(loan)] = loan
@@ -148,7 +150,7 @@ extension EngineRunner {
         let id = loan.lender.id
         let wasAbandoned = self.slots[id].loans.removeValue(forKey: ObjectIdentifier(loan)) == nil
         for coverage in loan.coverages { coverage.remove(loan) }
-        if !wasAbandoned { loan.lender.endActivity() }
+        if !wasAbandoned { loan.lender.endActivity(isLoan: true) }
         // If the worker is not stopping, the end of a loan only changes a counter. `process` would needlessly wake the
         // readers of `changes()` then.
         if !wasAbandoned, self.machine.nodes[id].isRunning { return self.machine.endLoans(of: id) }

@@ -21,10 +21,11 @@ extension EngineRunner {
             case .cancel(let id): self.slots[id].handle?.cancel()
             case .abandon(let id), .ended(let id):
                 if let handle = self.slots[id].handle.take() {
-                    // Stop waiting for this worker in each lease that it works under, so that these leases can be
-                    // ended; see `Coverage`. This matters only if the worker was abandoned. A worker that has ended has
-                    // already removed itself from these leases.
-                    for coverage in handle.coverages { coverage.abandon(handle) }
+                    // This does nothing for a worker that has ended, because it has already left its coverages.
+                    self.abandon(handle, in: handle.coverages)
+                    if let own = handle.tasks.state.withLock({ $0.ownCoverage }) {
+                        for probe in own.users where probe is HolderProbe { self.abandon(probe, in: [own]) }
+                    }
                     self.ended.workers.append(handle)
                 }
                 self.retract(id)
@@ -37,10 +38,12 @@ extension EngineRunner {
                 }
             case .abandonLoans(let id):
                 for loan in exchange(&self.slots[id].loans, with: [:]).values {
-                    for coverage in loan.coverages { coverage.abandon(loan) }
-                    loan.lender.endActivity()
+                    self.abandon(loan, in: loan.coverages)
+                    loan.lender.endActivity(isLoan: true)
                 }
-            case .event(let event): self.report(event)
+            case .event(let event):
+                if event.kind == .engine, event.engineState == .stopping { self.stopWaitingForAbandoned() }
+                self.report(event)
             case .finished: self.finish()
             case .obstacle, .stopsBegan: break
             }

@@ -230,7 +230,7 @@ extension EngineMachine {
         return self.state == .running || self.fatalErrors.isEmpty && !self.configuration.endsContainer
     }
 
-    /// Describes a process that has survived SIGKILL, and for which this worker waits.
+    /// Describes a process that has survived SIGKILL, or abandoned Swift code, for which this worker waits.
     func survivor(of id: ManifoldID) -> String? { self.endingWork[id]?.values.compactMap(\.self).min() }
 
     mutating func externalWorkEnded(_ work: ObjectIdentifier, of id: ManifoldID) {

@@ -56,7 +56,7 @@ extension EngineRunner {
     /// The workers that were asked to stop, and have not ended yet.
     package var endingWorkers: [String] { self.machine.nodes.filter(\.isStopRequested).map(\.name).sorted() }
 
-    /// The workers that keep a lease because a process cannot be killed, each with a description of that process.
+    /// The workers that keep a lease because covered work does not end, each with a description of that work.
     package var survivors: [(worker: String, problem: String)] {
         self.machine.endingWork.keys.compactMap { id in
             self.machine.survivor(of: id).map { (self.machine.nodes[id].name, $0) }

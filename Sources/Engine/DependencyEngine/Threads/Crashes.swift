@@ -20,3 +20,8 @@ package func attributingCrashes<Result>(to worker: String, _ body: () -> Result)
         return body()
     }
 }
+
+/// Ends the process at once, and records this as a crash of `worker`.
+func crashProcess(because problem: String, worker: String?) -> Never {
+    attributingCrashes(to: worker ?? "") { () -> Never in holdfast_crash_process(problem) }
+}

@@ -1,11 +1,5 @@
 import HoldfastUtilities
 
-/// A worker or a loan that works under a permit.
-protocol Covered: AnyObject, Sendable {
-    /// Asks the engine to cancel this work.
-    func permitWasLost()
-}
-
 /// Tracks the workers, loans and programs that work under one permit, such as a lease, so that the permit is not
 /// released while they still run. Thread-safe.
 ///
@@ -15,8 +9,10 @@ protocol Covered: AnyObject, Sendable {
 package final class Coverage: Sendable {
     private struct State {
         var users: [ObjectIdentifier: any Covered] = [:]
-        /// The users for which the engine no longer waits. They may still run.
+        /// Those of `users` for which the engine no longer waits.
         var abandoned: Set<ObjectIdentifier> = []
+        /// Whether the holder still waits for them, and keeps the permit meanwhile.
+        var waitsForAbandoned: Bool
         var externalWorkCount = 0
         /// The worker that holds the permit, until the permit has ended.
         var holder: WorkerContext?
@@ -28,31 +24,49 @@ package final class Coverage: Sendable {
 
     package init(_ permit: any Permit, holder: WorkerContext? = nil) {
         self.permit = permit
-        self.state = Locked(State(holder: holder))
+        self.state = Locked(State(waitsForAbandoned: permit.timeAfterCancellation != nil, holder: holder))
     }
 
     var users: [any Covered] { self.state.withLock { Array($0.users.values) } }
+
+    var hasAbandoned: Bool { self.state.withLock { !$0.abandoned.isEmpty } }
 
     func add(_ user: any Covered) { self.change { $0.users[ObjectIdentifier(user)] = user } }
 
     func remove(_ user: any Covered) {
         self.change { state in
             state.users[ObjectIdentifier(user)] = nil
-            state.abandoned.remove(ObjectIdentifier(user))
+            guard state.abandoned.remove(ObjectIdentifier(user)) != nil else { return }
+            state.holder?.send(.externalWorkEnded(ObjectIdentifier(user)))
         }
     }
 
+    /// Records that the engine no longer waits for `user`. The holder treats it like a process that cannot be killed.
     func abandon(_ user: any Covered) {
         let id = ObjectIdentifier(user)
-        self.change { if $0.users.removeValue(forKey: id) != nil { $0.abandoned.insert(id) } }
+        self.change { state in
+            guard state.users[id] != nil, state.abandoned.insert(id).inserted, state.waitsForAbandoned else { return }
+            let problem = "\(user.title) did not end in time, and keeps this tenure from ending"
+            state.holder?.send(.externalWorkIsEnding(id, survivor: problem))
+        }
+    }
+
+    /// Lets the permit expire instead of waiting for abandoned work, so that this work cannot hang a shutdown.
+    func stopWaitingForAbandoned() {
+        self.change { state in
+            guard exchange(&state.waitsForAbandoned, with: false) else { return }
+            for id in state.abandoned { state.holder?.send(.externalWorkEnded(id)) }
+        }
     }
 
     func countExternalWork(_ difference: Int) { self.change { $0.externalWorkCount += difference } }
 
     var holder: WorkerContext? { self.state.withLock { $0.holder } }
 
-    /// Waits until each covered worker and loan has ended or was abandoned, even if the task is cancelled.
-    func untilUsersHaveEnded() async { await self.wait { $0.users.isEmpty } }
+    /// Waits until the holder no longer has to wait for any covered worker or loan, even if the task is cancelled.
+    func untilUsersHaveEnded() async {
+        await self.wait { $0.users.count == ($0.waitsForAbandoned ? 0 : $0.abandoned.count) }
+    }
 
     /// Stops the remaining external work, and gives up the permit when it has ended, however long that takes. This
     /// also works in a cancelled task. Call this when the covered workers have ended.
@@ -83,54 +97,20 @@ package final class Coverage: Sendable {
     }
 }
 
-extension WorkerContext {
-    /// Runs `body` while this worker holds `permit`, such as a lease. The worker's dependents work under the same
-    /// permit, so this method gives up the permit only after the last dependent has ended.
-    ///
-    /// If another holder requests the permit, or the permit is lost, the worker restarts. If `body` throws an error,
-    /// the worker fails. In both cases, the engine stops the dependents first. Once the worker is ready, `body` must
-    /// not return before the worker is asked to stop, unless the worker is a job.
-    package func run(under permit: any Permit, _ body: () async throws -> Void) async throws {
-        let coverage = Coverage(permit, holder: self)
-        self.stop.state.state.withLock { $0.ownCoverage = coverage }
-        self.send(.holdsPermit)
-        let errorInStop = await withTaskGroup(of: Void.self) { group -> (any Error)? in
-            group.addTask { try? await self.stopWorkers(atEndOf: coverage) }
-            defer { group.cancelAll() }
-            var errorInStop: (any Error)?
-            do { try await Permits.$current.withValue(.current.adding(own: coverage)) { try await body() } } catch {
-                if self.stop.isRequested { errorInStop = error } else { self.fail(with: error) }
-                await self.stop.wait()
-            }
-            // Wait until all workers that run under the permit have ended. Usually they end before the current worker,
-            // which holds the permit. But if one of them has failed, its own dependents may still be running when the
-            // engine stops the current worker. This wait needs no time limit, because each of those workers has its own
-            // limit.
-            if !coverage.users.isEmpty { self.extendTimeLimit(by: .longestDelay) }
-            await coverage.untilUsersHaveEnded()
-            return errorInStop
-        }
-        self.extendTimeLimit(by: Permits.longestEnd)
-        await coverage.end(hasFailed: self.stop.followsFailure)
-        if let errorInStop { throw errorInStop }
-    }
-
-    private func stopWorkers(atEndOf coverage: Coverage) async throws {
-        try await coverage.permit.untilRequested()
-        self.bounce(coverage.permit.endReason)
-        try await self.clock.sleep(for: coverage.permit.untilLost())
-        for user in coverage.users { user.permitWasLost() }
-    }
-}
-
-extension WorkerHandle: Covered {
-    func permitWasLost() {
-        // Cancelling a worker that runs an external program would kill the program before the end of its grace period.
-        if !(self.started?.worker is any GuardedWorker) { self.sendUnlessEnded(.lostPermit) }
-    }
-}
-
 extension EngineRunner {
+    /// Tells the holders that the engine no longer waits for a worker or a loan.
+    func abandon(_ user: any Covered, in coverages: [Coverage]) {
+        for coverage in coverages {
+            if self.machine.state != .running { coverage.stopWaitingForAbandoned() }
+            coverage.abandon(user)
+        }
+    }
+
+    /// Called when a shutdown begins.
+    func stopWaitingForAbandoned() {
+        for slot in self.slots { slot.handle?.tasks.state.withLock { $0.ownCoverage }?.stopWaitingForAbandoned() }
+    }
+
     func coverages(of tenures: [TenureID]) -> [Coverage] {
         tenures.compactMap { self.machine.tenures[$0]?.holder }.compactMap { holder in
             self.slots[holder].handle?.tasks.state.withLock { $0.ownCoverage }

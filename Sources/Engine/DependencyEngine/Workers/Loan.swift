@@ -12,6 +12,8 @@ final class Loan: Covered {
     let coverages: [Coverage]
     /// The tenures that cover what the borrower installs during the loan.
     let installTenures: [TenureID]
+    /// The worker that has called `withValue`, if any.
+    private let borrower = WorkerContext.current
     /// Becomes true when the engine cancels the loan, or false when the borrower's closure returns first.
     private let isCancelled = FirstResult<Bool>()
 
@@ -20,6 +22,11 @@ final class Loan: Covered {
     }
 
     func cancel() { self.isCancelled.complete(.success(true)) }
+
+    var engine: EngineRunner { self.lender.engine }
+    var title: String { "a call of withValue for \(self.lender.log.manifold)" }
+    var responsibleWorker: String? { self.borrower?.manifold }
+    var isSwiftCode: Bool { self.borrower?.stop.state.state.withLock { $0.endingWorkCount == 0 } ?? true }
 
     func permitWasLost() { self.lender.sendUnlessEnded(.cancelsLoans) }
 

@@ -8,6 +8,9 @@ package protocol Permit: Sendable {
     var isEnding: Bool { get }
     /// Whether no new work may begin under the permit.
     var isLost: Bool { get }
+    /// How long Swift code may still run after the loss of the permit has cancelled it. Then the process ends. Nil if
+    /// late work does no harm; the holder then also does not wait for abandoned work.
+    var timeAfterCancellation: Duration? { get }
 
     /// Waits until another holder requests the permit, or until it is lost. Throws `CancellationError`.
     func untilRequested() async throws
@@ -70,7 +73,8 @@ package final class ExternalWork: Sendable {
     /// - Parameter survivor: describes a part of the work that cannot be ended. It makes these workers unhealthy.
     package func isEnding(survivor: String? = nil) {
         self.state.withLock { state in
-            guard !state.hasEnded, !exchange(&state.isEnding, with: true) || survivor != nil else { return }
+            guard !state.hasEnded, !state.isEnding || survivor != nil else { return }
+            if !exchange(&state.isEnding, with: true) { self.countAsEnding(1) }
             self.send(.externalWorkIsEnding(ObjectIdentifier(self), survivor: survivor))
         }
     }
@@ -79,9 +83,15 @@ package final class ExternalWork: Sendable {
     package func ended() {
         self.state.withLock { state in
             state.hasEnded = true
-            if state.isEnding { self.send(.externalWorkEnded(ObjectIdentifier(self))) }
+            guard state.isEnding else { return }
+            self.countAsEnding(-1)
+            self.send(.externalWorkEnded(ObjectIdentifier(self)))
         }
         for coverage in self.coverages { coverage.countExternalWork(-1) }
+    }
+
+    private func countAsEnding(_ difference: Int32) {
+        self.worker?.stop.state.state.withLock { $0.endingWorkCount += difference }
     }
 
     private func send(_ message: WorkerMessage) {

@@ -61,8 +61,12 @@ struct WorkerTasks: Sendable {
     struct State {
         var phase = Phase.running
         var stage = Stage.startFunction
-        /// How many of the worker's activities run; see `WorkerHandle.beginActivity()`.
+        /// How many of the worker's activities run; see `WorkerHandle.beginActivity`.
         var activityCount: Int32 = 1
+        /// How many of those activities are loans.
+        var loanCount: Int32 = 0
+        /// How much of the worker's external work is being stopped; see `ExternalWork`.
+        var endingWorkCount: Int32 = 0
         /// What to report when the last activity has ended.
         var lastWords: LastWords?
         /// The task that currently runs the start function or the worker.

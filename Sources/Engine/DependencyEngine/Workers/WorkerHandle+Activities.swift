@@ -5,17 +5,20 @@ import HoldfastUtilities
 /// activities have ended. Until then, it keeps its inputs and its permits.
 extension WorkerHandle {
     /// Counts another activity. Returns false if `run` has ended; the activity must not begin then.
-    func beginActivity() -> Bool {
+    func beginActivity(isLoan: Bool = false) -> Bool {
         self.tasks.state.withLock { state in
-            if state.stage != .ended { state.activityCount += 1 }
-            return state.stage != .ended
+            guard state.stage != .ended else { return false }
+            state.activityCount += 1
+            if isLoan { state.loanCount += 1 }
+            return true
         }
     }
 
     /// Reports the end of the worker if this was its last activity.
-    func endActivity() {
+    func endActivity(isLoan: Bool = false) {
         let (isLast, failure) = self.tasks.state.withLock { state -> (Bool, MachineFailure?) in
             state.activityCount -= 1
+            if isLoan { state.loanCount -= 1 }
             return state.activityCount == 0 ? (true, state.lastWords.take()?.failure) : (false, nil)
         }
         guard isLast else { return }

@@ -43,9 +43,21 @@ extension WorkerHandle {
 
     /// Begins one call of a probe. Throws `CancellationError` if the worker was asked to stop, or has ended.
     func startProbe(_ probe: @escaping @Sendable @concurrent () async throws -> Void) throws -> Task<Void, any Error> {
+        let own = self.tasks.state.withLock { $0.ownCoverage }.map { (coverage: $0, probe: HolderProbe(of: self)) }
+        // Add the call before the check, so that a holder that stops after the check waits for it.
+        if let own { own.coverage.add(own.probe) }
+        let end = { @Sendable in if let own { own.coverage.remove(own.probe) } }
         guard self.tasks.phase != .stopping,
-            let task = self.startActivity(on: ProbeExecutor(self), inheritsContext: true, probe)
+            let task = self.startActivity(
+                on: ProbeExecutor(self),
+                inheritsContext: true,
+                {
+                    defer { end() }
+                    try await probe()
+                }
+            )
         else {
+            end()
             throw CancellationError()
         }
         return task

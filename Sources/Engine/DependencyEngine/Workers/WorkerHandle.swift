@@ -158,6 +158,8 @@ final class WorkerHandle: TaskExecutor {
         }
         if started.isStandby { self.send(.standby) } else { self.reportStart(started) }
         if self.readiness.isSignalled, self.tasks.state.withLock({ $0.hasCalledReady }) { self.reportReady() }
+        // The loss of a permit has cancelled only the start function.
+        if needsSecondTask, self.coverages.contains(where: \.permit.isLost) { self.permitWasLost() }
         if needsSecondTask { self.createTask(for: started) }
         return needsSecondTask ? nil : started
     }

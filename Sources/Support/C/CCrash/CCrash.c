@@ -41,7 +41,7 @@ static const char *plugin_on_stack(void) {
     return "";
 }
 
-static void report(int number) {
+static void report(int number, const char *problem) {
     struct iovec plugin = text(worker.iov_len ? "" : plugin_on_stack());
     int file = record_path ? open(record_path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600) : -1;
     char digits[] = {'0' + number / 10, '0' + number % 10, '\n', 0};
@@ -50,7 +50,8 @@ static void report(int number) {
     /* Do not wait for a log that nobody reads. */
     if (poll(&(struct pollfd){.fd = STDERR_FILENO, .events = POLLOUT}, 1, 100) != 1) return;
     const char *kind = worker.iov_len ? "the worker " : plugin.iov_len ? "the plugin " : "code outside all workers";
-    (void)!writev(STDERR_FILENO, (struct iovec[]){text(kind), worker, plugin, text(" has crashed the process\n")}, 4);
+    const char *verb = *problem ? " has crashed the process: " : " has crashed the process";
+    (void)!writev(STDERR_FILENO, (struct iovec[]){text(kind), worker, plugin, text(verb), text(problem), text("\n")}, 6);
 }
 
 static void handle_crash(int number, siginfo_t *info, void *context) {
@@ -58,7 +59,7 @@ static void handle_crash(int number, siginfo_t *info, void *context) {
     /* If several threads crash at once, give the first one time to write its report. */
     if (atomic_flag_test_and_set(&has_crashed)) poll(NULL, 0, 1000);
     /* A signal from another process, such as the watchdog, says nothing about the thread that receives it. */
-    else if (info->si_code > 0 || info->si_pid == getpid()) report(number);
+    else if (info->si_code > 0 || info->si_pid == getpid()) report(number, "");
 
     signal(number, SIG_DFL);
     struct sigaction *next = &previous[number];
@@ -73,7 +74,7 @@ static void handle_crash(int number, siginfo_t *info, void *context) {
 
 /* A worker that calls exit also ends all others. */
 static void handle_exit(void) {
-    if (record_path && worker.iov_len) report(0);
+    if (record_path && worker.iov_len) report(0, "");
 }
 
 void holdfast_attribute_crashes(const char *path) {
@@ -84,6 +85,16 @@ void holdfast_attribute_crashes(const char *path) {
     static const int crashes[] = {SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGTRAP};
     struct sigaction action = {.sa_sigaction = handle_crash, .sa_flags = SA_SIGINFO | SA_NODEFER | SA_ONSTACK};
     for (size_t i = 0; i < sizeof crashes / sizeof *crashes; i++) sigaction(crashes[i], &action, &previous[crashes[i]]);
+}
+
+static void exit_with_failure(int number) { _exit(1); }
+
+void holdfast_crash_process(const char *problem) {
+    /* A disk that hangs must not delay the exit. */
+    signal(SIGALRM, exit_with_failure);
+    ualarm(200000, 0);
+    report(SIGABRT, problem);
+    _exit(1);
 }
 
 void holdfast_set_worker(const unsigned char *name, long length) { worker = (struct iovec){(void *)name, length}; }

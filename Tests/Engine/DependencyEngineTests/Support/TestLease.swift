@@ -7,13 +7,14 @@ final class TestLease: Sendable {
         enum State: Comparable { case held, requested, lost }
 
         let token: UInt64
+        let timeAfterCancellation: Duration?
         let state = Watched.make(State.held)
         /// Set this to lose the lease without waking its holder, as when its timer is late.
         let hasExpired = Locked(false)
         private let onEnd: @Sendable (_ isUnused: Bool) -> Void
 
-        fileprivate init(token: UInt64, onEnd: @escaping @Sendable (Bool) -> Void) {
-            (self.token, self.onEnd) = (token, onEnd)
+        fileprivate init(token: UInt64, timeAfterCancellation: Duration?, onEnd: @escaping @Sendable (Bool) -> Void) {
+            (self.token, self.timeAfterCancellation, self.onEnd) = (token, timeAfterCancellation, onEnd)
         }
 
         var endReason: String { "the test has ended the tenure" }
@@ -36,12 +37,13 @@ final class TestLease: Sendable {
     }
 
     private let latest = Locked<Tenure?>(nil)
-    private let onEnd: @Sendable (_ token: UInt64, _ isUnused: Bool) -> Void
-
-    init(onEnd: @escaping @Sendable (_ token: UInt64, _ isUnused: Bool) -> Void) { self.onEnd = onEnd }
+    private let journal: Journal
+    private let timeAfterCancellation: Duration?
 
     /// Creates a lease that writes a line such as `released 1` or `expires 1` at the end of each tenure.
-    convenience init(_ journal: Journal) { self.init { journal.append("\($1 ? "released" : "expires") \($0)") } }
+    init(_ journal: Journal, timeAfterCancellation: Duration? = .seconds(3_600)) {
+        (self.journal, self.timeAfterCancellation) = (journal, timeAfterCancellation)
+    }
 
     var tenure: Tenure? { self.latest.withLock { $0 } }
 
@@ -50,21 +52,39 @@ final class TestLease: Sendable {
 
     func manifold(_ resource: Resource<UInt64> = .leader, needs inputs: [Resource<UInt64>] = []) -> Manifold {
         Manifold(resource, needs: .all(of: inputs)) { _ in
-            let token = (self.tenure?.token ?? 0) + 1
-            let tenure = Tenure(token: token) { [onEnd = self.onEnd] in onEnd(token, $0) }
-            self.latest.withLock { $0 = tenure }
-            return Holder(tenure: tenure)
+            Holder(tenure: self.beginTenure())
         } provides: {
             $0.tenure.token
         }
         .readiness(.signalled)
     }
 
-    private struct Holder: Worker {
+    /// Declares a holder that is ready when `probe` has returned.
+    func manifold(probe: @escaping @Sendable () async -> Void) -> Manifold {
+        Manifold("leader") {
+            Holder(tenure: self.beginTenure(), beginsAsStandby: true)
+        } ready: { _ in
+            await probe()
+        }
+    }
+
+    private func beginTenure() -> Tenure {
+        let token = (self.tenure?.token ?? 0) + 1
+        let tenure = Tenure(token: token, timeAfterCancellation: self.timeAfterCancellation) {
+            [journal = self.journal] in
+            journal.append("\($0 ? "released" : "expires") \(token)")
+        }
+        self.latest.withLock { $0 = tenure }
+        return tenure
+    }
+
+    private struct Holder: StandbyWorker {
         let tenure: Tenure
+        var beginsAsStandby = false
 
         func run(_ context: WorkerContext) async throws {
             try await context.run(under: self.tenure) {
+                if self.beginsAsStandby { context.endStandby() }
                 context.ready()
                 await context.stop.wait()
             }

@@ -8,6 +8,9 @@
  */
 void holdfast_attribute_crashes(const char *path);
 
+/* Ends the process with the status 1, and reports this like a crash with SIGABRT. `problem` goes to standard error. */
+_Noreturn void holdfast_crash_process(const char *problem);
+
 /* Sets the worker that the calling thread runs. The text must stay valid until the next call. A length of 0 means no worker. */
 void holdfast_set_worker(const unsigned char *name, long length);
 
