@@ -522,8 +522,9 @@ let testTargets: [Target] = [
         "ClientTests",
         in: "Client",
         [
-            "HoldfastClient", "HoldfastHolding", "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", logging,
-            metrics, metricsTestKit, nioCore, nioHTTP1, nioPosix, nioSSL,
+            "DependencyEngineTesting", "DependencyEngineTools", "HoldfastClient", "HoldfastHolding", "HoldfastJSON",
+            "HoldfastLeadership", "HoldfastRPC", "HoldfastRPCServer", logging, metrics, metricsTestKit, nioCore,
+            nioHTTP1, nioPosix, nioSSL,
         ]
     ),
     tests(

@@ -11,7 +11,7 @@ struct LeasePermit: ProgramPermit {
     let held: HeldLease
     let record: FailureRecord?
     let slot: Int
-    let timeAfterCancellation: Duration?
+    var timeAfterCancellation: Duration?
 
     init(held: HeldLease, record: FailureRecord?, slot: Int = 1, isFencedByToken: Bool = false) {
         (self.held, self.record, self.slot) = (held, record, slot)

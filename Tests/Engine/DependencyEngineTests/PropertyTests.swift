@@ -1,4 +1,4 @@
-import FoundationEssentials
+import HoldfastTestSupport
 import Testing
 
 @testable import DependencyEngine
@@ -8,30 +8,6 @@ import Testing
 /// it is not set. Half of the seeds are the same in each run, and the others are random. If `ENGINE_SEED` is set, each
 /// test uses only this seed.
 @Suite(.serialized, .timeLimit(.minutes(60))) struct PropertyTests {
-    /// Calls `body` with one seed after another, for a part of the total time. For example, a `share` of 0.4 is 40 % of
-    /// the time.
-    private static func eachSeed(
-        _ name: String,
-        share: Double,
-        _ body: (UInt64) async throws -> Void
-    ) async throws {
-        let environment = ProcessInfo.processInfo.environment
-        if let text = environment["ENGINE_SEED"], let seed = UInt64(text) { return try await body(seed) }
-        let seconds = environment["ENGINE_PROPERTY_SECONDS"].flatMap { Double($0) } ?? 20
-        let fresh = UInt64.random(in: 1_000_000 ... .max / 2)
-        let clock = ContinuousClock()
-        let start = clock.now
-        var count: UInt64 = 0
-        // Try at least 20 seeds, even on a slow machine.
-        while count < 20 || start.duration(to: clock.now) < .seconds(seconds * share) {
-            try await body(count % 2 == 0 ? count / 2 + 1 : fresh + count / 2)
-            count += 1
-            // Let other tests use this thread.
-            await Task.yield()
-        }
-        print("engine property test: \(name): \(count) graphs, seeds from 1 and from \(fresh)")
-    }
-
     private func sendRandomRequests(to world: inout RandomWorld, steps: Int) throws {
         world.send(.run)
         for step in 1...steps where world.outcome == nil {
@@ -42,7 +18,7 @@ import Testing
 
     @Test("with random failures, workers have all inputs, never overlap, stop once, and the engine ends")
     func chaos() async throws {
-        try await Self.eachSeed("chaos", share: 0.2) { seed in
+        try await eachSeed("chaos", share: 0.2) { seed in
             var world = try RandomWorld(seed: seed, allowsFatalErrors: true)
             try self.sendRandomRequests(to: &world, steps: Int.random(in: 1...40, using: &world.random))
             if world.outcome == nil { world.send(.shutdown(world.chance(0.8) ? .graceful : .cancelled)) }
@@ -72,7 +48,7 @@ import Testing
 
     @Test("after the last failure, all manifolds become ready and nothing restarts")
     func heals() async throws {
-        try await Self.eachSeed("heals", share: 0.1) { seed in
+        try await eachSeed("heals", share: 0.1) { seed in
             var world = try RandomWorld(seed: seed)
             try self.sendRandomRequests(to: &world, steps: 20)
             world.isHealed = true
@@ -98,7 +74,7 @@ import Testing
 
     @Test("without failures, each manifold starts once")
     func starts() async throws {
-        try await Self.eachSeed("starts", share: 0.1) { seed in
+        try await eachSeed("starts", share: 0.1) { seed in
             var world = try RandomWorld(seed: seed, failing: false)
             let isPlain = world.declared.allSatisfy { declaration in
                 declaration.neededGroups.isEmpty && !declaration.edges.contains { $0.kind == .optional }
@@ -114,7 +90,7 @@ import Testing
 
     @Test("after any reloads, the workers and their inputs are those of a fresh start, apart from parks")
     func reloads() async throws {
-        try await Self.eachSeed("reloads", share: 0.2) { seed in
+        try await eachSeed("reloads", share: 0.2) { seed in
             var world = try RandomWorld(seed: seed, failing: false)
             world.send(.run)
             let parked = world.declared[0].name
@@ -144,14 +120,9 @@ import Testing
         }
     }
 
-    @Test("nothing outlives its tenure or uses a result of an earlier one, and no loan sees a closed value")
-    func tenures() async throws {
-        try await Self.eachSeed("tenures", share: 0.2) { try await RandomTenures(seed: $0).run() }
-    }
-
     @Test("tenants with several owners get only their own values, obey parks, and end as after a fresh start")
     func tenants() async throws {
-        try await Self.eachSeed("tenants", share: 0.2) { seed in
+        try await eachSeed("tenants", share: 0.2) { seed in
             var tenants = try RandomTenants(seed: seed)
             for _ in 1...20 {
                 try tenants.changeSomething()
