@@ -536,6 +536,15 @@ let testTargets: [Target] = [
         ]
     ),
     tests(
+        "SampleTests",
+        in: "Samples/SampleTests",
+        [
+            "EngineAgent", "HoldfastClient", "HoldfastClusterIdentity", "HoldfastConsensus", "HoldfastController",
+            "HoldfastFormats", "HoldfastJSON", "HoldfastLeases", "HoldfastLogStore", "HoldfastRPC", nioCore, nioPosix,
+            nioSSL,
+        ]
+    ),
+    tests(
         "ToolTests",
         in: "Tools",
         ["HoldfastConsensus", "HoldfastFuzzTargets", "HoldfastLeases", "HoldfastSimulator"],

@@ -8,8 +8,8 @@
 /// 1. The first release can read the new version, but still writes the old one.
 /// 2. The second release writes the new version, and can still read the old one.
 ///
-/// `StoredFormatTests` reads stored log entries and snapshots. When you change a format, keep the existing test data,
-/// and add data in the new version.
+/// `Tests/Samples` contains data that each release has written, and `StoredFormatTests` has further log entries and
+/// snapshots. When you change a format, keep all existing samples, and add samples in the new version.
 package enum FormatVersion {
     /// The format version with which this release encodes the lease operations in a Raft log entry.
     package static let logEntry: UInt8 = 9
