@@ -7,7 +7,7 @@ make test           test every module and a real cluster; ONLY=STEP runs one of 
 make test-all       what CI runs: also systemd, Python, the dashboard and the simulator
 make test-release   the slow checks before a release: packages, examples and outside builds
 make faults         inject faults of processes, networks and disks; needs root
-make bench          measure speed; ONLY= engine, failover, overload, peers, juju or api
+make bench          measure speed; ONLY= engine, failover, overload, peers, juju, api or endurance
 make build          build the programs and the load generator for production, in .build/release
 make deb            build the Debian packages, and an archive for other hosts
 make image          build the container image
@@ -62,10 +62,10 @@ WITH_PYTHON := PYTHONDONTWRITEBYTECODE=1 PATH="$(CURDIR)/.build-tools/python/bin
 
 # The steps of the targets above. Each is a target too. ONLY= takes their names without the prefix.
 STEPS := lint test-engine test-logic test-modules test-cluster test-locks test-compiler-messages test-interface test-processes test-python test-browser \
-	simulate test-holders examples test-packages test-tools test-consumer test-optimized test-daemons test-upgrade test-debian \
+	simulate test-holders test-age examples test-packages test-tools test-consumer test-optimized test-daemons test-upgrade test-debian \
 	test-containers test-sanitized fuzz
 TEST_STEP_NAMES := $(STEPS:test-%=%)
-OTHER_STEPS := build-tests bench-parts bench-juju bench-api bench-peers reference screenshots plugin-sdk
+OTHER_STEPS := build-tests bench-parts bench-juju bench-api bench-peers bench-endurance reference screenshots plugin-sdk
 NEED_SETUP := run test test-all test-release faults bench build deb image release docs $(OTHER_STEPS) \
 	$(filter-out lint test-engine,$(STEPS))
 
@@ -167,7 +167,7 @@ test: $(if $(filter-out lint engine,$(or $(ONLY),all)),setup)
 
 # The tests for Python and the browser mostly wait, so the simulator uses the idle time.
 test-all: setup
-	@SEEDS=100 EXAMPLES=small Scripts/steps $(STRICT_STEPS) test-processes test-python+test-browser+simulate test-holders examples
+	@SEEDS=100 EXAMPLES=small Scripts/steps $(STRICT_STEPS) test-processes test-python+test-browser+simulate test-holders test-age examples
 
 # The slow checks of packaging, the tools, the website and outside builds. Run them before a release, and after a change
 # of Package.swift.
@@ -243,6 +243,13 @@ test-holders: build-tests
 	@Clients/python/tests/install
 	HOLDFAST_PROGRAMS=.build/debug $(WITH_PYTHON) Tests/Faults/holders --sample 3 --jobs 1
 
+# Repeats each event that can recur without end, and checks that nothing grows. ROWS= selects rows, such as
+# controller/,log-pipe.
+test-age: build-tests
+	$(SWIFT_BUILD) --product HoldfastAgingAgent
+	@Clients/python/tests/install
+	$(WITH_PYTHON) Tests/Faults/age $(ROWS)
+
 test-browser: build-tests
 	$(BROWSER_PYTHON) -m unittest discover --verbose --start-directory Tests/Controller/Dashboard
 
@@ -296,6 +303,13 @@ bench-juju: setup
 bench-peers: setup
 	HOLDFAST_BENCHMARKS=1 $(SWIFT_RELEASE) --product holdfast-benchmarks
 	Benchmarks/Scripts/bench-peers $(RUNS)
+
+# Runs the rows of test-age for longer, and compares the last tenth of each with the first. ROWS= selects rows.
+bench-endurance: setup
+	$(SWIFT_RELEASE) $(PROGRAMS)
+	$(SWIFT_RELEASE) --product HoldfastAgingAgent
+	@Clients/python/tests/install
+	HOLDFAST_PROGRAMS=.build/release $(WITH_PYTHON) Tests/Faults/age --endurance $(ROWS)
 
 # Writes screenshots of the dashboard to run/screenshots and docs/images.
 screenshots: build

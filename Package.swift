@@ -584,6 +584,10 @@ let testTargets: [Target] = [
         "Tests/Faults/BusyHolder",
         ["DependencyEngine", "HoldfastClient", "HoldfastLeadership", "ProcessWorkers", nioCore, nioPosix]
     ),
+    executable(
+        "Tests/Faults/AgingAgent",
+        ["DependencyEngine", "EngineAgent", "HoldfastClient", "HoldfastLeadership", logging]
+    ),
     // The README's agent, with the default settings of a user's package.
     .executableTarget(
         name: "holdfast-hello",
