@@ -8,6 +8,8 @@ from urllib.parse import quote
 
 from ._errors import ConfigurationError
 
+MOST_CONTROLLERS = 100
+
 
 @dataclass(frozen=True)
 class Configuration:
@@ -49,6 +51,8 @@ def _parse(values: object) -> Configuration:
     controllers = values.get("controllers")
     if not isinstance(controllers, list) or not controllers:
         raise ValueError('"controllers" must list at least one address')
+    if len(controllers) > MOST_CONTROLLERS:
+        raise ValueError(f'"controllers" has {len(controllers)} addresses: list at most {MOST_CONTROLLERS}')
     for address in controllers:
         match = re.fullmatch(r"(?:[\w.-]+|\[[0-9a-fA-F:.]+\]):([0-9]+)", str(address))
         if not match or not 0 < int(match[1]) < 65536:

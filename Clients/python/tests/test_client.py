@@ -192,6 +192,14 @@ def test_an_invalid_configuration_names_its_key(cluster, changes):
         holdfast.Client(cluster.file_with(changes))
 
 
+def test_a_configuration_can_have_at_most_100_addresses(cluster, name):
+    addresses = cluster.user["controllers"][:1]
+    with holdfast.Client(cluster.file_with({"controllers": addresses * 100})) as client:
+        assert client.status(name).holder is None
+    with pytest.raises(holdfast.ConfigurationError, match="list at most 100"):
+        holdfast.Client(cluster.file_with({"controllers": addresses * 101}))
+
+
 @pytest.mark.parametrize(
     "size, mode, problem", [(1 << 20, 0o640, None), ((1 << 20) + 1, 0o600, "MiB"), (0, 0o644, "chmod")]
 )

@@ -7,7 +7,7 @@ package import NIOSSL
 /// environment variable `HOLDFAST_CONFIG` contains the path of this file.
 public struct ClientConfiguration: Codable, Sendable, Hashable {
     /// The addresses of the controllers as `host:port`. The client tries them in random order, and uses the first one
-    /// that answers.
+    /// that answers. There can be at most 100.
     public var controllers: [String]
     /// The trusted certificate authorities (CA) in PEM format, or `system` for those of the operating system.
     public var caCertificate: String
@@ -18,6 +18,8 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
     /// The name or UUID of the model whose leases the client uses by default. If this is empty, the client uses the
     /// account's default model.
     public var model: String
+
+    private static let mostControllers = 100
 
     enum CodingKeys: String, CodingKey {
         case controllers
@@ -103,6 +105,10 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
             guard condition else { throw LeaseClientError(.configuration, message) }
         }
         try require(!self.controllers.isEmpty, "\"controllers\" is empty: name at least one as host:port")
+        try require(
+            self.controllers.count <= Self.mostControllers,
+            "\"controllers\" has \(self.controllers.count) addresses: list at most \(Self.mostControllers)"
+        )
         for address in self.controllers {
             let port = (try? HostAndPort(address))?.port ?? 0
             try require(port > 0, "\"\(address)\" in \"controllers\" is not host:port")

@@ -53,6 +53,15 @@ struct ClientConfigurationTests {
         #expect(self.message { try self.load(text, permissions: Int16(mode)) }?.contains("chmod 600") == true)
     }
 
+    @Test("a file and a configuration can have at most 100 addresses")
+    func manyAddresses() throws {
+        let addresses = (1...101).map { "127.0.0.1:\($0)" }
+        #expect(try self.load(self.text { $0.controllers = addresses.dropLast() }).controllers.count == 100)
+        let text = try self.text { $0.controllers = addresses }
+        #expect(self.message { try self.load(text) }?.contains("list at most 100") == true)
+        #expect(self.message { try LeaseClient(.test(addresses)).configuration }?.contains("list at most 100") == true)
+    }
+
     @Test("the error for an invalid file names the invalid member")
     func wrong() throws {
         #expect(self.message { try self.load("not json") }?.contains("is not JSON") == true)
