@@ -10,7 +10,6 @@ from typing import Self, Unpack
 from ._acquisition import Acquisition
 from ._background import log, now
 from ._configuration import load
-from ._connection import Controllers
 from ._errors import ClosedError, ConfigurationError, LoginError
 from ._exit import CLOSE_TIMEOUT, wait_for_all
 from ._lease import Lease, LeaseOptions, LeaseStatus
@@ -33,6 +32,10 @@ class BaseClient:
             raise ConfigurationError("set HOLDFAST_CONFIG to the file that `holdfast account add --save` has written")
         self._path = os.path.abspath(path)
         self._configuration = load(self._path)
+        # This loads aiohttp, which takes long. On the client's thread, that would delay other clients' extensions.
+        from ._connection import Controllers
+
+        self._new_controllers = Controllers
         self._states: dict[int, ClientState] = {}
         self._closed_in: set[int] = set()
 
@@ -45,7 +48,7 @@ class BaseClient:
         """The state of this process. A forked child gets its own connection."""
         pid = os.getpid()
         if pid not in self._states:
-            state = self._states.setdefault(pid, ClientState(Controllers(self._path, self._configuration)))
+            state = self._states.setdefault(pid, ClientState(self._new_controllers(self._path, self._configuration)))
             weakref.finalize(self, state.close).atexit = False
             if pid in self._closed_in:
                 state.close()

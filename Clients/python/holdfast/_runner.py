@@ -1,13 +1,14 @@
+from __future__ import annotations
+
 import asyncio
 import contextlib
 import functools
 import logging
 from collections.abc import Callable
 from math import inf
-from typing import cast
+from typing import TYPE_CHECKING, cast
 
 from ._background import log, now, random, spawn
-from ._connection import JSON, Connection
 from ._errors import (
     HoldfastError,
     LeaseHeldError,
@@ -19,6 +20,9 @@ from ._errors import (
 from ._holding import Action, Answer, Attempt, Event, Hold, Holding, Terms, Wait, WaitEnded
 from ._lease import Lease, LeaseOptions
 from ._sender import Operation, Sender
+
+if TYPE_CHECKING:
+    from ._connection import JSON, Connection
 
 METHODS = {
     "claim": "Claim",
@@ -71,7 +75,7 @@ class Runner:
         name: str,
         claim: Claim,
         waiting: float,
-        on_result: Callable[["Runner", Lease | HoldfastError], None],
+        on_result: Callable[[Runner, Lease | HoldfastError], None],
         on_end: Callable[[], None],
     ) -> None:
         self.sender, self.controllers, self.name, self.claim = sender, sender.controllers, name, claim

@@ -1,17 +1,22 @@
 """Sends the operations of all leases of a client in few calls. Only the background thread uses this."""
 
+from __future__ import annotations
+
 import asyncio
 import os
 import secrets
 import socket
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from ._background import now, spawn
 from ._claims import ClaimQueue
-from ._connection import JSON, Connection, Controllers
 from ._errors import HoldfastError, RequestError, TryAgainError, UnavailableError
 from ._holding import Event
+
+if TYPE_CHECKING:
+    from ._connection import JSON, Connection, Controllers
 
 ITEMS_PER_CALL = 400
 # Holders that are due within the same interval, in seconds, share a timer and so a call.

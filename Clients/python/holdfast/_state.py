@@ -1,19 +1,23 @@
+from __future__ import annotations
+
 import asyncio
 import functools
 import logging
 import os
 from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ._acquisition import Acquisition
 from ._background import background_loop, log, now, random, spawn
-from ._connection import JSON, Connection, Controllers
 from ._errors import ClosedError, LoginError, TryAgainError, UnavailableError
 from ._exit import EXITING, all_acquisitions, is_exiting, register_worker_hooks
 from ._holding import ANSWER_TIMEOUT
 from ._lease import LeaseStatus
 from ._sender import Sender
 from ._threads import Outcome, T, call_on
+
+if TYPE_CHECKING:
+    from ._connection import JSON, Connection, Controllers
 
 # These time-outs, in seconds, limit how long a read stays with a frozen controller.
 CHECK_TIMEOUT, WATCH_TIMEOUT, LIST_TIMEOUT = 2, 3, 5
@@ -84,7 +88,7 @@ class ClientState:
             self.controllers.disconnect()
 
     def _start_read(
-        self, read: Callable[[Connection], Awaitable[T]], outage: "_Outage", timeout: float | None
+        self, read: Callable[[Connection], Awaitable[T]], outage: _Outage, timeout: float | None
     ) -> Outcome[T]:
         """Repeats `read` until it succeeds. The caller sets the outcome to cancel it."""
         outcome = Outcome[T]()
@@ -106,7 +110,7 @@ class ClientState:
         )
         return outcome
 
-    async def _repeat(self, read: Callable[[Connection], Awaitable[T]], outage: "_Outage") -> T:
+    async def _repeat(self, read: Callable[[Connection], Awaitable[T]], outage: _Outage) -> T:
         backoff = 0.05
         while not self._is_closed:
             connection = None

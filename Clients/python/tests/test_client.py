@@ -232,3 +232,13 @@ def test_a_claim_is_repeated_if_the_estimate_of_the_global_time_was_too_high(cli
     connection._global_time = (time, received - 600)
     with client.lease(name) as lease:
         assert lease.is_safe
+
+
+def test_aiohttp_is_loaded_when_the_first_client_is_created(python):
+    process = python("""
+        import holdfast, sys
+        print("aiohttp" in sys.modules)
+        holdfast.Client()
+        print("aiohttp" in sys.modules)
+        """)
+    assert process.stdout.read().split() == ["False", "True"]
