@@ -242,7 +242,7 @@ package struct GuardedProgram {
         guard !self.hasSurvivor, self.rules.isKillOverdue(now: .sinceBoot()), self.canReport else { return }
         guard let process = ProcessTree.survivor() else { return }
         self.hasSurvivor = true
-        self.supervisor.send(GuardReport.survivor(process: process.description))
+        self.supervisor.send(GuardReport.survivor(process: process))
     }
 
     private func killAll(_ processes: some Sequence<Descendant>, _ killedGroups: inout Set<pid_t>) {

@@ -22,6 +22,9 @@ package struct Descendant: CustomStringConvertible {
     var readsPipe = false
     /// Whether a script is known to have started the process with `&`.
     var isBackgroundJob = false
+    /// Whether the process is either such a job, or a command in the foreground with `</dev/null`. The two look the
+    /// same if the supervisor is a background job itself.
+    var mayBeBackgroundJob = false
     /// Whether the program itself has opened /dev/null as standard input, as a shell does for a background job. This
     /// also reveals jobs that reset their signals, as Node.js does.
     var hasOwnNullInput = false
@@ -34,13 +37,25 @@ package struct Descendant: CustomStringConvertible {
     package func forceEnd() { kill(self.id, self.isGuard ? SIGCONT : SIGKILL) }
 
     package var description: String { "\(self.name) (\(self.id))" }
+
+    /// Finds out how a shell has started the process, from what differs between it and its guard. Set `shell` first.
+    fileprivate mutating func compare(_ start: Inheritance, with guardStart: Inheritance) {
+        self.hasOwnNullInput = start.readsOnlyNull && !guardStart.readsOnlyNull
+        self.readsPipe = start.input?.hasPrefix("pipe:") == true && start.input != guardStart.input
+        // A script's background job (`command &`) reads from /dev/null, and ignores SIGINT and SIGQUIT. Usually it is
+        // enough to check SIGQUIT. For a shell, check SIGINT instead, because many shells always ignore SIGQUIT.
+        let signal = self.shell == nil ? SIGQUIT : SIGINT
+        guard start.looksLikeJob(ignoring: signal) else { return }
+        self.isBackgroundJob = !guardStart.looksLikeJob(ignoring: signal)
+        self.mayBeBackgroundJob = !self.isBackgroundJob && self.hasOwnNullInput
+    }
 }
 
 /// Finds the descendants of this process in `/proc`, one at a time and direct children first. Call
 /// `holdfast_adopt_orphans` first, so that daemons remain descendants.
 ///
-/// Processes can be missing if others begin or end during the search. To kill all of them, repeat the search until it
-/// finds none.
+/// Processes can be missing if others begin or end during the search, or if `/proc` hides their parent. To kill all of
+/// them, repeat the search until it finds none and `isIncomplete` is false.
 package struct ProcessTree: Sequence, IteratorProtocol {
     /// The name of the process that guards the command of `lease run`.
     package static let leaseGuard = "lease-guard"
@@ -50,30 +65,28 @@ package struct ProcessTree: Sequence, IteratorProtocol {
     /// Why this process must not run a program under a lease: it could start the program as another user, and would
     /// then be unable to kill it. Nil if there is no such problem.
     package static var missingCapability: String? {
-        let (killBit, setUserBit): (UInt64, UInt64) = (1 << 5, 1 << 7)
-        let capabilities = ProcessStatus(of: "self")["CapEff"].first.flatMap { UInt64($0, radix: 16) } ?? 0
-        guard capabilities & (killBit | setUserBit) == setUserBit else { return nil }
+        let status = ProcessStatus(of: "self")
+        guard status.has(.setUser), !status.has(.kill) else { return nil }
         return
             "this process could not kill a program that changes its user: add the capability CAP_KILL, or drop CAP_SETUID"
     }
 
+    /// Whether the search may have missed a process that stays. This happens if it cannot list the children of this
+    /// process, or if it cannot translate the id of a hidden process from an outer PID namespace.
+    private(set) var isIncomplete = false
+
     /// Which of the ids in the `NSpid` line of `/proc/PID/status` is valid in this process's PID namespace, as an
     /// index. That line lists several ids for a process if `/proc` belongs to an outer namespace.
-    private static let namespaceIndex = Swift.max(ProcessStatus(of: "self")["NSpid"].count - 1, 0)
-
+    private var namespaceIndex = 0
     private let excluded: Set<pid_t>
     private let deadline: Uptime?
     private let inspectsShells: Bool
-    /// The standard input of this process, which the program has inherited.
-    private var ownInput: String?
-    /// Whether the current process itself looks like a shell's background job. If so, all its descendants look like
-    /// background jobs too, so the search cannot tell which of them really are.
-    private var isInBackground = false
-    /// Whether the standard input of the current process is /dev/null, opened only for reading.
-    private var readsNull = false
+    /// What the program has inherited from this process. Nil unless the search inspects shells.
+    private var ownStart: Inheritance?
     /// The folders in `/proc` of the processes that the search has found, beginning with that of this process.
     private var folders: [String] = []
-    private var foundFolders: Set<String> = []
+    /// For each of these folders, the thread whose file `children` has listed it. The value is nil for this process.
+    private var sources: [String: ProcessThread?] = [:]
     /// The id of each descendant, by its folder.
     private var ids: [String: pid_t] = [:]
     /// The index in `folders` of the next process to read.
@@ -115,72 +128,98 @@ package struct ProcessTree: Sequence, IteratorProtocol {
 
     /// Advances the search by one small step, which reads one or two files.
     package mutating func step() -> Step {
-        if self.folders.isEmpty { self.add(ProcessStatus(of: "self")["Pid"]) }
         guard var current = self.current.take() else {
-            guard self.position < self.folders.count else { return .ended }
-            self.read(self.folders[self.position], isOwn: self.position == 0)
+            guard self.position == 0 || self.position < self.folders.count else { return .ended }
+            if self.position == 0 { self.readOwnProcess() } else { self.read(self.folders[self.position]) }
             self.position += 1
             return .working
         }
         guard let thread = current.threads.popLast() else { return current.process.map(Step.found) ?? .working }
-        let children = contents(ofProcFile: "\(current.folder)/task/\(thread)/children").split(
-            separator: UInt8(ascii: " ")
-        )
-        self.add(children.map { String(decoding: $0, as: UTF8.self) })
+        let source = ProcessThread(process: current.folder, id: thread)
+        let children = source.children
+        if children == nil, current.process == nil { self.isIncomplete = true }
+        self.add(children ?? [], from: source)
         self.current = current
         return .working
     }
 
-    private mutating func add(_ folders: [String]) {
-        self.folders += folders.filter { self.foundFolders.insert($0).inserted }
+    private mutating func add(_ folders: [String], from source: ProcessThread?) {
+        for folder in folders where !self.sources.keys.contains(folder) {
+            self.sources.updateValue(source, forKey: folder)
+            self.folders.append(folder)
+        }
     }
 
-    private mutating func read(_ folder: String, isOwn: Bool) {
+    private mutating func readOwnProcess() {
+        let status = ProcessStatus(of: "self")
+        guard let folder = status["Pid"].first, let threads = Self.threads(of: folder, status) else {
+            self.isIncomplete = true
+            return
+        }
+        self.namespaceIndex = Swift.max(status["NSpid"].count - 1, 0)
+        self.add([folder], from: nil)
+        if self.inspectsShells { self.ownStart = Inheritance(of: folder, status) }
+        self.current = (nil, folder, threads)
+    }
+
+    private mutating func read(_ folder: String) {
         let status = ProcessStatus(of: folder)
-        func number(_ key: String) -> pid_t? { status[key].dropFirst(Self.namespaceIndex).first.flatMap { pid_t($0) } }
-        var process: Descendant?
-        if !isOwn {
-            // Accept the process only if this search has also found its parent. The listed process may have ended in
-            // the meantime, and an unrelated process may have reused its id.
-            guard let id = Self.namespaceIndex == 0 ? pid_t(folder) : number("NSpid"), id > 0,
-                !self.excluded.contains(id),
-                let parent = status["PPid"].first, self.foundFolders.contains(parent)
-            else { return }
-            let name = status["Name"].first ?? "process"
-            process = Descendant(
-                id: id,
-                name: name,
-                group: number("NSpgid"),
-                user: status["Uid"].first.flatMap { uid_t($0) },
-                isChild: parent == self.folders[0],
-                isZombie: status["State"].first?.first == "Z",
-                isGuard: name == Self.leaseGuard && Self.program(of: folder) == Self.program(of: "thread-self"),
-                parent: self.ids[parent]
-            )
-            self.ids[folder] = id
+        guard let parent = status["PPid"].first else { return self.readHidden(folder) }
+        func number(_ key: String) -> pid_t? { status[key].dropFirst(self.namespaceIndex).first.flatMap { pid_t($0) } }
+        // Accept the process only if this search has also found its parent. The listed process may have ended in the
+        // meantime, and an unrelated process may have reused its id.
+        guard let id = self.namespaceIndex == 0 ? pid_t(folder) : number("NSpid"), id > 0,
+            !self.excluded.contains(id), self.sources.keys.contains(parent)
+        else { return }
+        let name = status["Name"].first ?? "process"
+        var process = Descendant(
+            id: id,
+            name: name,
+            group: number("NSpgid"),
+            user: status["Uid"].first.flatMap { uid_t($0) },
+            isChild: parent == self.folders[0],
+            isZombie: status["State"].first?.first == "Z",
+            isGuard: name == Self.leaseGuard && Self.program(of: folder) == Self.program(of: "thread-self"),
+            parent: self.ids[parent]
+        )
+        self.ids[folder] = id
+        if let own = self.ownStart {
+            process.shell = Shell(name: Self.programName(of: folder), caught: status.signals("SigCgt"))
+            process.compare(Inheritance(of: folder, status), with: own)
         }
-        if self.inspectsShells {
-            let input = try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(folder)/fd/0")
-            let ignored = status.signals("SigIgn")
-            let shell = Shell(name: Self.programName(of: folder), caught: status.signals("SigCgt"))
-            // Detect a script's background job (`command &`). Such a job reads from /dev/null, and ignores SIGINT and
-            // SIGQUIT. Usually it is enough to check SIGQUIT. For a shell, check SIGINT instead, because many shells
-            // always ignore SIGQUIT.
-            let isInBackground = input == "/dev/null" && ignored.contains(shell == nil ? SIGQUIT : SIGINT)
-            // The permissions of the link show how the file was opened. A shell opens it only for reading.
-            var link = stat()
-            let readsNull =
-                input == "/dev/null" && lstat("/proc/\(folder)/fd/0", &link) == 0 && link.st_mode & S_IWUSR == 0
-            if isOwn { (self.ownInput, self.isInBackground, self.readsNull) = (input, isInBackground, readsNull) }
-            process?.hasOwnNullInput = readsNull && !self.readsNull
-            process?.shell = shell
-            process?.readsPipe = input?.hasPrefix("pipe:") == true && input != self.ownInput
-            process?.isBackgroundJob = isInBackground && !self.isInBackground
+        self.current = (process, folder, Self.threads(of: folder, status) ?? [])
+    }
+
+    /// Handles a listed process whose `status` cannot be read. It may have ended. But the mount option `hidepid` also
+    /// hides each process that has forbidden core dumps, and this process may lack descriptors.
+    private mutating func readHidden(_ folder: String) {
+        guard let source = self.sources[folder] ?? nil else { return }
+        guard self.namespaceIndex == 0, let id = pid_t(folder) else {
+            if source.children?.contains(folder) ?? (source.process == self.folders[0]) { self.isIncomplete = true }
+            return
         }
-        let threads =
-            status["Threads"] == ["1"]
+        guard !self.excluded.contains(id) else { return }
+        // Make sure that the id still belongs to a descendant. For a child, this needs no file.
+        var end = siginfo_t()
+        let isChild = waitid(P_PID, id_t(id), &end, WEXITED | WNOHANG | WNOWAIT) == 0
+        let group = getpgid(id)
+        guard isChild || group >= 0 && source.children?.contains(folder) == true else { return }
+        let process = Descendant(
+            id: id,
+            name: "[hidden]",
+            group: group,
+            user: nil,
+            isChild: isChild,
+            isZombie: end.si_signo != 0,
+            isGuard: false,
+            parent: isChild ? nil : self.ids[source.process]
+        )
+        self.current = (process, folder, [])
+    }
+
+    private static func threads(of folder: String, _ status: ProcessStatus) -> [String]? {
+        status["Threads"] == ["1"]
             ? [folder] : try? FileManager.default.contentsOfDirectory(atPath: "/proc/\(folder)/task")
-        self.current = (process, folder, threads ?? [])
     }
 
     /// Reaps the children that have ended. Returns whether any are left, and how `process` has ended if it was one of
@@ -194,22 +233,24 @@ package struct ProcessTree: Sequence, IteratorProtocol {
         }
     }
 
-    /// Kills the descendants that one search finds. Returns whether there were any.
+    /// Kills the descendants that one search finds. Returns false if it is certain that there were none.
     package static func kill(except excluded: Set<pid_t>) -> Bool {
-        var hasFound = false
-        for process in ProcessTree(except: excluded) {
+        var (search, hasFound) = (ProcessTree(except: excluded), false)
+        while let process = search.next() {
             process.forceEnd()
             hasFound = true
         }
-        return hasFound
+        return hasFound || search.isIncomplete
     }
 
-    /// Returns a descendant that is still there after SIGKILL. Guards of `lease run` are left out, because they get
+    /// Describes a descendant that is still there after SIGKILL. Guards of `lease run` are left out, because they get
     /// time to revoke their leases.
-    static func survivor(except excluded: Set<pid_t> = []) -> Descendant? {
-        let processes = ProcessTree(except: excluded).filter { $0.name != Self.leaseGuard }
+    static func survivor(except excluded: Set<pid_t> = []) -> String? {
+        var (search, processes) = (ProcessTree(except: excluded), [Descendant]())
+        while let process = search.next() { if process.name != Self.leaseGuard { processes.append(process) } }
         // A zombie survives too if one of its threads cannot end.
-        return processes.first { !$0.isZombie } ?? processes.first
+        let survivor = processes.first { !$0.isZombie } ?? processes.first
+        return survivor?.description ?? (search.isIncomplete ? "a process that /proc does not show" : nil)
     }
 
     /// Kills all descendants, and blocks until they have ended. Reports the first one that survives SIGKILL.
@@ -219,7 +260,7 @@ package struct ProcessTree: Sequence, IteratorProtocol {
         while Self.kill(except: excluded) {
             if let time = reportTime, .sinceBoot() >= time, let process = Self.survivor(except: excluded) {
                 reportTime = nil
-                onReport(.survivor(process: process.description))
+                onReport(.survivor(process: process))
             }
             usleep(pause)
             pause = Swift.min(2 * pause, 500_000)
@@ -240,40 +281,9 @@ package struct ProcessTree: Sequence, IteratorProtocol {
         // The executable does not reveal the name, so take the name from the command line. This is needed for BusyBox,
         // which has one executable for all its programs. It is also needed if the kernel hides the executable of
         // another user's process.
-        let arguments = contents(ofProcFile: "\(process)/cmdline").split(separator: 0).prefix(2)
+        let arguments = (contents(ofProcFile: "\(process)/cmdline") ?? []).split(separator: 0).prefix(2)
         return arguments.map { name(in: String(decoding: $0, as: UTF8.self)) }.first { $0 != "busybox" } ?? ""
     }
-}
-
-/// The file `status` of a process. It is empty if the process has ended.
-private struct ProcessStatus {
-    private let bytes: [UInt8]
-
-    init(of process: String) { self.bytes = [UInt8(ascii: "\n")] + contents(ofProcFile: "\(process)/status") + [0] }
-
-    func signals(_ key: String) -> SignalSet { SignalSet(hexadecimal: self[key].first) }
-
-    /// Returns the values in the line with this key.
-    subscript(key: String) -> [String] {
-        self.bytes.withUnsafeBytes { bytes in
-            guard let text = bytes.bindMemory(to: CChar.self).baseAddress, let line = strstr(text, "\n\(key):\t") else {
-                return []
-            }
-            let values = line + key.utf8.count + 3
-            return UnsafeRawBufferPointer(start: values, count: Int(strcspn(values, "\n")))
-                .split(separator: UInt8(ascii: "\t")).map { String(decoding: $0, as: UTF8.self) }
-        }
-    }
-}
-
-/// Returns the contents of a file below `/proc`, or nothing if its process has ended.
-private func contents(ofProcFile path: String) -> [UInt8] {
-    let descriptor = open("/proc/\(path)", O_RDONLY | O_CLOEXEC)
-    guard descriptor >= 0 else { return [] }
-    defer { close(descriptor) }
-    var bytes: [UInt8] = []
-    while let more = readBytes(from: descriptor) { bytes += more }
-    return bytes
 }
 
 /// Blocks until some bytes can be read, and returns them. Returns `nil` at the end of the file and after an error.

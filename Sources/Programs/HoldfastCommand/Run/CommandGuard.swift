@@ -72,7 +72,7 @@ struct CommandGuard {
             self.extensions.take()?.cancel()
             return
         }
-        guard self.extensions == nil, self.thread.start() else { return }
+        guard self.extensions == nil, Self.hasSpareDescriptors, self.thread.start() else { return }
         self.extensions = Task.detached(executorPreference: self.thread) { [job] in
             while true {
                 // Ignore errors and try again later. For example, the call fails while the configuration file cannot be
@@ -84,6 +84,13 @@ struct CommandGuard {
     }
 
     // MARK: Leases
+
+    /// Whether a client could start now. Its libraries crash if they cannot create their first descriptors.
+    private static var hasSpareDescriptors: Bool {
+        let descriptors = (0..<32).map { _ in open("/proc/self/status", O_RDONLY | O_CLOEXEC) }
+        for descriptor in descriptors where descriptor >= 0 { close(descriptor) }
+        return !descriptors.contains(-1)
+    }
 
     /// Extends the leases until the task is cancelled, so that they stay held even if `lease run` is stopped or killed.
     private static func extend(_ job: Job) async throws {
