@@ -85,6 +85,7 @@ package struct Launch: Codable, Sendable {
         // Make sure that the program does not inherit its stop signal as ignored. For example, a shell starts
         // background jobs with SIGINT and SIGQUIT ignored.
         signal(self.stopping.signal, SIG_DFL)
+        Self.makeNullInputWritable()
         let arguments: [UnsafeMutablePointer<CChar>?] =
             self.arguments.map { strdup($0.map { CChar(truncatingIfNeeded: $0) } + [0]) } + [nil]
         var error: Int32 = 0
@@ -105,6 +106,16 @@ package struct Launch: Codable, Sendable {
             ? "the agent's sandbox forbids that; allow CAP_SETUID and CAP_SETGID, as the command 'unit --user root' does"
             : "run the agent as root, or leave out the user"
         throw LaunchError("cannot run \(self.executable) as \(user.name): \(remedy)")
+    }
+
+    /// If standard input is /dev/null, opens it again for both reading and writing. A shell opens it only for reading,
+    /// so a search can then tell the program's background jobs from the processes that have inherited this input.
+    private static func makeNullInputWritable() {
+        guard Inheritance(of: "self", ProcessStatus(of: "self")).readsOnlyNull else { return }
+        let null = open("/dev/null", O_RDWR)
+        guard null >= 0 else { return }
+        dup2(null, STDIN_FILENO)
+        close(null)
     }
 
     /// Applies `isolation` to the guard, so that the program inherits these settings. Returns the program's user if it

@@ -19,6 +19,9 @@ struct SignalTargets {
     private var shellsWithTraps: Set<pid_t> = []
     /// The background jobs of shells with a trap, which has probably forwarded the signal to them.
     private var trappedJobs: Set<pid_t> = []
+    /// The commands that may be background jobs of a shell that may have a trap. If they are not, their shell waits
+    /// for them, and they never become orphans.
+    private var possibleJobs: Set<pid_t> = []
     private var consumersSparedUntil = Uptime.zero
     /// Whether a later search can find further targets, even if there is no new orphan.
     private(set) var needsSearches = false
@@ -41,11 +44,12 @@ struct SignalTargets {
 
     /// Returns the additional processes that get the signal now, after a new search. No program is returned twice.
     ///
-    /// - Parameter jobsFrom: the time until which an orphan is left out if it is a job of a shell with a trap.
+    /// - Parameter jobsFrom: the time until which a process is left out if a trap has probably sent it the signal.
     mutating func next(adding orphans: [pid_t], jobsFrom: Uptime = .zero, in processes: [Descendant], now: Uptime)
         -> [pid_t]
     {
         self.chosen.formUnion(orphans.filter { now >= jobsFrom || !self.trappedJobs.contains($0) })
+        if now >= jobsFrom { self.chosen.formUnion(self.possibleJobs) }
         for process in processes {
             guard let shell = process.shell else {
                 // If this process was a shell in an earlier search, it has survived the signal and replaced itself with
@@ -75,7 +79,13 @@ struct SignalTargets {
         self.passedShells.insert(id)
         // Leave out the background jobs if the shell catches the signal. Such a shell either runs its trap, or ends. If
         // it ends, its jobs become orphans, and get the signal later.
-        self.chosen.formUnion(children.filter { !($0.isBackgroundJob && shell.catches(self.signal)) }.map(\.id))
+        for child in children {
+            if !shell.catches(self.signal) || !child.isBackgroundJob && !child.mayBeBackgroundJob {
+                self.chosen.insert(child.id)
+            } else if child.mayBeBackgroundJob {
+                self.possibleJobs.insert(child.id)
+            }
+        }
     }
 
     /// Returns the chosen processes that get the signal now. Processes that read a pipe get it later: in

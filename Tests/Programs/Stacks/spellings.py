@@ -1,7 +1,7 @@
 """Checks that a stop has the same result however the command is spelt: spellings.py FOLDER-OF-THE-PROGRAMS [--busy]
 
-Each row runs in a stack and under `lease run`, in a pipe and in a terminal. Its server must get the stop signal exactly once, and
-finish a request of one second. With --busy, the servers compute until they get the signal.
+Each row runs in a stack and under `lease run`, in a pipe, in a terminal and as a script's background job. Its server must get the stop
+signal exactly once, and finish a request of one second. With --busy, the servers compute until they get the signal.
 """
 import contextlib, dataclasses, json, os, pathlib, pty, shlex, shutil, signal, subprocess, sys, tempfile
 
@@ -75,8 +75,11 @@ TABLE = [
 ]
 
 
-def start(cleanup, command, folder, in_terminal, **variables):
-    if in_terminal:
+def start(cleanup, command, folder, place, **variables):
+    if place == "background-job":
+        # This is what a script does for `command &`, but the supervisor remains a child of this process.
+        command = ["sh", "-c", 'trap "" INT QUIT; exec "$@" </dev/null', "sh", *command]
+    if place == "terminal":
         screen, stream = pty.openpty()
         in_background(lambda: all(iter(lambda: os.read(screen, 65536), b"")))
         cleanup.callback(os.close, screen)
@@ -94,12 +97,12 @@ def text(file): return file.read_text() if file.exists() else ""
 def wait_for_server(folder): return wait_for(f"the server in {folder} starts", lambda: text(folder / "pid"), seconds=120)
 
 
-def in_stack(cleanup, base, rows, stop, in_terminal):
+def in_stack(cleanup, base, rows, stop, place):
     """Yields the problem of each row, or None."""
     keys = {"stop-signal": stop, "stop-timeout": "30s", "environment": {"STOP": stop}}
     (base / "holdfast.yaml").write_text(json.dumps({folder.name: keys | {"command": row.command, "signal-to": row.signal_to, "directory": folder.name}
                                                      for folder, row in rows}))
-    agent = start(cleanup, ["holdfast-agent"], base, in_terminal)
+    agent = start(cleanup, ["holdfast-agent"], base, place)
     servers = [wait_for_server(folder) for folder, _ in rows]
     (base / "go").touch()
     def command(*arguments): return subprocess.run(["holdfast-agent", *arguments, "--format", "json"], cwd=base, capture_output=True, text=True).stdout
@@ -110,10 +113,10 @@ def in_stack(cleanup, base, rows, stop, in_terminal):
         yield "status shows another process" if row.is_first and shown[folder.name] != server else failed.get(folder.name)
 
 
-def under_lease_run(cleanup, base, rows, stop, in_terminal):
+def under_lease_run(cleanup, base, rows, stop, place):
     runs = [start(cleanup, ["holdfast", "lease", "run", folder.name, "--for", "10m", "--stop-signal", stop, "--stop-timeout", "30s",
                             "--signal-to", row.signal_to, "--", *(row.command if isinstance(row.command, list) else ["sh", "-c", row.command])],
-                  folder, in_terminal, STOP=stop) for folder, row in rows]
+                  folder, place, STOP=stop) for folder, row in rows]
     for folder, _ in rows: wait_for_server(folder)
     (base / "go").touch()
     for run in runs: run.terminate()
@@ -137,18 +140,18 @@ with contextlib.ExitStack() as cleanup:
     Cluster(top, cleanup)
     for supervisor in in_stack, under_lease_run:
         for stop in ALL:
-            for in_terminal in False, True:
-                base = top / f"{supervisor.__name__}-{stop}-in-a-{'terminal' if in_terminal else 'pipe'}"
+            for place in "pipe", "terminal", "background-job":
+                base = top / f"{supervisor.__name__}-{stop}-in-a-{place}"
                 rows = [(base / f"row{number}", row) for number, row in enumerate(TABLE) if stop in row.signals]
                 # `lease run` passes its terminal on, and uv then forwards no SIGINT; see
                 # findings/uv-keeps-sigint-in-a-terminal.sh.
-                if (supervisor, stop, in_terminal) == (under_lease_run, "SIGINT", True): rows = [each for each in rows if each[1].command != "uv run --no-project ./server"]
+                if (supervisor, stop, place) == (under_lease_run, "SIGINT", "terminal"): rows = [each for each in rows if each[1].command != "uv run --no-project ./server"]
                 for folder, _ in rows:
                     for name, content in FILES.items():
                         (folder / name).parent.mkdir(parents=True, exist_ok=True)
                         (folder / name).write_text(content)
                         (folder / name).chmod(0o755)
-                for (folder, row), problem in zip(rows, list(supervisor(cleanup, base, rows, stop, in_terminal))):
+                for (folder, row), problem in zip(rows, list(supervisor(cleanup, base, rows, stop, place))):
                     if (result := text(folder / "result")) != "once": problem = f"the server says: {result or 'nothing'}"
                     if problem: print(f"{base.name}, {shlex.join(row.command) if isinstance(row.command, list) else row.command}: {problem}", flush=True)
                     failures += bool(problem)

@@ -107,6 +107,17 @@ import Testing
         #expect(self.stop(before, then: [self.process(2)]).signals == [0: [1], isJob ? 10 : 1: [2]])
     }
 
+    @Test("a command that may be the job of a trap for SIGINT gets the signal, but only after the wait for jobs")
+    func possibleJob() {
+        var server = self.process(2, below: 1)
+        server.mayBeBackgroundJob = true
+        let processes = [self.process(1, shell: self.bash()), server]
+        var targets = SignalTargets(signal: SIGINT)
+        #expect(targets.begin(with: [1], in: processes, now: .zero) == [1])
+        #expect(targets.next(adding: [], jobsFrom: .seconds(5), in: processes, now: .milliseconds(4_999)) == [])
+        #expect(targets.next(adding: [], jobsFrom: .seconds(5), in: processes, now: .seconds(5)) == [2])
+    }
+
     @Test(
         "a kill says whether the process had got the signal, and names the value that would help",
         arguments: [
