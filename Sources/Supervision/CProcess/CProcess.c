@@ -173,7 +173,7 @@ static void execute(char *const arguments[], const holdfast_credentials *user, p
     _exit(missing ? 127 : 126);
 }
 
-pid_t holdfast_start_command(char *const arguments[], bool shares_group, const holdfast_credentials *user, int *error) {
+pid_t holdfast_start_command(char *const arguments[], bool shares_group, const holdfast_credentials *user, holdfast_trigger trigger, int *error) {
     int ready[2];
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ready) != 0) return -1;
     pass_sockets_on();
@@ -182,6 +182,7 @@ pid_t holdfast_start_command(char *const arguments[], bool shares_group, const h
     if (child == 0) execute(arguments, user, parent, ready, error != NULL);
     if (child > 0) {
         setsid();
+        if (trigger.first >= 0) holdfast_aim_trigger(trigger, child);
         /* Pass on the signals that the terminal sent to the process group before the child existed. */
         static const int from_terminal[] = {SIGHUP, SIGINT, SIGQUIT, SIGTSTP};
         sigset_t pending;

@@ -154,11 +154,12 @@ final class GuardedProcess: Sendable {
                 if let id = state.current.id { Glibc.kill(-id, SIGKILL) }
                 program.service().floatingAddress?.remove()
                 NotifySocket.remove(state.current.notifySocket)
-                setter.update {
-                    $0.outcome = ProgramOutcome(
-                        error: "the process \(GuardStarter.guardName) of \(program.executable) was killed"
-                    )
-                }
+                let outcome = ProgramOutcome.withoutGuard(
+                    "the process \(GuardStarter.guardName) of \(program.executable) was killed",
+                    deadlines: permits.deadlines,
+                    now: .sinceBoot()
+                )
+                setter.update { ($0.outcome, $0.isLate) = (outcome, $0.isLate || outcome.isLate) }
             }
             covered.ended()
             // Do not wait long for the end of the output, because an unrelated process may have received the pipe and

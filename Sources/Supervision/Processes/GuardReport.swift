@@ -1,7 +1,7 @@
 import FoundationEssentials
 package import Glibc
 package import HoldfastExternalPrograms
-import HoldfastUtilities
+package import HoldfastUtilities
 
 /// A message from a supervisor (an agent or `lease run`) to the guard process that has started a program.
 package enum GuardRequest: Codable, Sendable {
@@ -71,6 +71,15 @@ package struct ProgramOutcome: Codable, Sendable {
     package var error: String?
 
     package init(error: String? = nil) { self.error = error }
+
+    /// The outcome of a program whose guard was killed, which `problem` describes. After the program's deadline, the
+    /// cause is the guard's own `KillOrder`, so the outcome is the same as if the guard had killed the program.
+    package static func withoutGuard(_ problem: String, deadlines: ProgramDeadlines?, now: Uptime) -> ProgramOutcome {
+        guard let deadlines, now >= deadlines.kill else { return ProgramOutcome(error: problem) }
+        var outcome = ProgramOutcome()
+        (outcome.termination, outcome.isLate, outcome.kill) = (.signalled(SIGKILL), true, .init(cause: .deadline))
+        return outcome
+    }
 }
 
 /// One end of the socket between a guard and its supervisor. Each message is a line of JSON. The methods block.

@@ -23,6 +23,8 @@ package struct GuardedProgram {
     /// The program's processes, as found by periodic searches. Nil if the program has no deadlines. The guard then
     /// searches only when it must send signals.
     private var known: KnownProcesses?
+    /// Nil if the program has no deadlines.
+    private var order: KillOrder?
     private var address: AddressKeeper?
     private var hasKilledKnown = false
     private var hasReportedProtected = false
@@ -67,8 +69,10 @@ package struct GuardedProgram {
                 if let address = launch.address {
                     self.address = try AddressKeeper(address, until: launch.deadlines?.kill ?? .zero)
                 }
-                first = try launch.start(notifySocket: notifications?.path)
+                if let deadlines = launch.deadlines { self.order = try KillOrder(deadline: deadlines.kill) }
+                first = try launch.start(notifySocket: notifications?.path, under: self.order)
             } catch {
+                self.order.take()?.withdraw()
                 outcome.error = "\(error)"
                 launch.address?.remove()
             }
@@ -130,7 +134,10 @@ package struct GuardedProgram {
         self.handle(.stop)
     }
 
-    package mutating func handle(_ event: StopRules.Event) { self.rules.handle(event, now: .sinceBoot()) }
+    package mutating func handle(_ event: StopRules.Event) {
+        self.rules.handle(event, now: .sinceBoot())
+        if let deadline = self.rules.deadlines?.kill { self.order?.move(to: deadline) }
+    }
 
     /// A new search for the program's processes. The search ends early at the time when the processes must be killed.
     private var processes: ProcessTree {
@@ -143,6 +150,7 @@ package struct GuardedProgram {
     private mutating func next() -> [GuardRequest]? {
         self.searchResult = nil
         guard self.reap() else {
+            self.order.take()?.withdraw()
             self.address?.remove()
             // Forward the program's last sd_notify(3) messages, because they can explain a failure.
             for _ in 0..<16 where self.canReport { self.forwardNotification() }
@@ -166,7 +174,10 @@ package struct GuardedProgram {
         }
         let isSearching = self.known.map { $0.nextSearch <= .sinceBoot() } ?? false
         if isSearching { self.searchResult = self.known?.continueSearch() }
-        if let processes = self.searchResult { self.reportProtected(in: processes) }
+        if let processes = self.searchResult {
+            self.cover(processes)
+            self.reportProtected(in: processes)
+        }
 
         // If the supervisor is not reading the guard's reports, leave the program's sd_notify(3) messages unread,
         // because forwarding them would block.
@@ -216,12 +227,30 @@ package struct GuardedProgram {
         if !exchange(&self.hasKilledKnown, with: true) {
             if self.outcome.termination == nil { self.killWithGroup(self.firstProcess, &killedGroups) }
             if let known = self.known { self.killAll(known.existing, &killedGroups) }
+            // The guard must stay for the remaining processes, and to keep the lease if one of them survives.
+            self.order?.stopTimer()
             // Request another search soon. It finds the program's processes that run as other users, which this guard
             // process cannot kill.
             self.known?.requestSearch()
         }
         self.killAll(ProcessTree(), &killedGroups)
         self.reportSurvivor()
+    }
+
+    /// Extends the kernel's order to the groups of these processes. Leaves out the guards of nested runs, which must
+    /// revoke their leases.
+    private mutating func cover(_ processes: [Descendant]) {
+        let groups = processes.filter { $0.name != ProcessTree.leaseGuard }.compactMap(\.group).filter(self.mayKill)
+        let hasFirstEnded = self.outcome.termination != nil
+        // The group of the first process has its own trigger. After that process has ended, its id can be reused.
+        let others = groups.filter { hasFirstEnded || $0 != self.firstProcess }
+        self.order?.cover(Set(others))
+    }
+
+    /// Whether a process group of the program may be killed as a whole, because the supervisor does not belong to it.
+    private func mayKill(group: pid_t) -> Bool {
+        // For `killpg`, 0 means the caller's group, and 1 means all processes.
+        group > 1 && group != self.supervisorGroup
     }
 
     /// Sends a signal, and tells the supervisor if that is not permitted.
@@ -258,8 +287,7 @@ package struct GuardedProgram {
     /// Kills a process. Also kills its process group, unless the supervisor belongs to that group.
     private func killWithGroup(_ process: pid_t, _ killedGroups: inout Set<pid_t>) {
         let group = getpgid(process)
-        // For `killpg`, 0 means the caller's group, and 1 means all processes.
-        if group > 1, group != self.supervisorGroup, killedGroups.insert(group).inserted { killpg(group, SIGKILL) }
+        if self.mayKill(group: group), killedGroups.insert(group).inserted { killpg(group, SIGKILL) }
         kill(process, SIGKILL)
     }
 

@@ -77,7 +77,7 @@ package struct Launch: Codable, Sendable {
     package var executable: String { String(decoding: self.arguments[0], as: UTF8.self) }
 
     /// Changes the guard's environment, and starts the first process.
-    func start(notifySocket: String?) throws(LaunchError) -> pid_t {
+    func start(notifySocket: String?, under order: KillOrder?) throws(LaunchError) -> pid_t {
         var user: Account?
         if let isolation = self.isolation { user = try Self.enter(isolation) }
         if let notifySocket { setenv("NOTIFY_SOCKET", notifySocket, 1) }
@@ -88,13 +88,14 @@ package struct Launch: Codable, Sendable {
         Self.makeNullInputWritable()
         let arguments: [UnsafeMutablePointer<CChar>?] =
             self.arguments.map { strdup($0.map { CChar(truncatingIfNeeded: $0) } + [0]) } + [nil]
+        let trigger = order?.firstTrigger ?? holdfast_trigger(first: -1, second: -1)
         var error: Int32 = 0
         let first =
             if self.isolation == nil {
-                holdfast_start_command(arguments, close(open("/dev/tty", O_RDONLY | O_NONBLOCK)) == 0, nil, nil)
+                holdfast_start_command(arguments, close(open("/dev/tty", O_RDONLY | O_NONBLOCK)) == 0, nil, trigger, nil)
             } else {
                 withUnsafePointer(to: user?.credentials ?? holdfast_credentials()) {
-                    holdfast_start_command(arguments, false, user == nil ? nil : $0, &error)
+                    holdfast_start_command(arguments, false, user == nil ? nil : $0, trigger, &error)
                 }
             }
         guard first < 0 || error != 0 else { return first }

@@ -13,7 +13,7 @@ package struct ProgramDeadlines: Codable, Hashable, Sendable {
     }
 
     /// The time that finding and killing the processes may take.
-    private static let killMargin = Duration.milliseconds(100)
+    package static let killMargin = Duration.milliseconds(100)
     /// The longest time that a program gets to stop after its lease is lost.
     private static let longestStopAfterLoss = Duration.milliseconds(500)
 

@@ -63,6 +63,7 @@ struct CommandProbe: Sendable {
 
     private static func failure(of launch: Launch, socket: Int32, limit: Duration) -> String? {
         var socket = MessageSocket(socket)
+        let noAnswer = "no answer within \(seconds(limit))"
         socket.send(launch)
         while let reports = socket.receive(GuardReport.self) {
             for report in reports {
@@ -71,10 +72,12 @@ struct CommandProbe: Sendable {
                 case .ended(let outcome) where !outcome.isLate:
                     guard let status = outcome.termination?.exitStatus else { return outcome.error }
                     return status == 0 ? nil : "exit status \(status)"
-                case .late, .ended: return "no answer within \(seconds(limit))"
+                case .late, .ended: return noAnswer
                 }
             }
         }
+        // The kernel kills a guard that misses its deadline.
+        if let deadlines = launch.deadlines, .sinceBoot() >= deadlines.kill { return noAnswer }
         return "the process \(Self.guardName) was killed or could not start"
     }
 

@@ -62,30 +62,37 @@ extension LeaseRun {
         let probing = Task {
             try await self.stopIfUnhealthy(Self.environment(held, slot: slot), commandGuard, unit, stage)
         }
-        let outcome = await Self.sendDeadlines(of: held, to: commandGuard) { [status] in
+        let reported = await Self.sendDeadlines(of: held, to: commandGuard) { [status] in
             unit?.handle($0)
             self.warn(about: $0, under: held, status, stage)
         }
-        if outcome == nil { self.service.floatingAddress?.remove() }
+        if reported == nil { self.service.floatingAddress?.remove() }
+        let outcome =
+            reported
+            ?? .withoutGuard(
+                "the process \(CommandGuard.name) was killed; the command was ended",
+                deadlines: Self.deadlines(of: held),
+                now: .sinceBoot()
+            )
         probing.cancel()
         var lastStage = stage.withLock { exchange(&$0, with: .waiting) }
         if case .blocked(let isStopping) = lastStage { lastStage = .running(isStopping: isStopping) }
         warning.cancel()
         _ = await warning.result
 
-        (status.state, status.commandStatus) = (.released, outcome?.termination?.exitStatus)
-        var termination = outcome?.termination ?? .exited(ExitStatus.failure)
-        let kill = outcome?.kill.map { "the command \(self.service.explain($0, spell: Self.option))" }
-        if outcome?.isLate == true {
+        (status.state, status.commandStatus) = (.released, outcome.termination?.exitStatus)
+        var termination = outcome.termination ?? .exited(ExitStatus.failure)
+        let kill = outcome.kill.map { "the command \(self.service.explain($0, spell: Self.option))" }
+        if outcome.isLate {
             let lost = held.min { $0.commandDeadlines.stop < $1.commandDeadlines.stop } ?? held[0]
             (status.state, termination) = (.lost, .exited(ExitStatus.lost))
             status.reason = "\(lost.lossDescription); \(kill ?? "the command has ended")"
         } else if let problem = try? await probing.value {
             (status.state, termination) = (.unhealthy, .exited(ExitStatus.unhealthy))
             status.reason = "the command was stopped, because \(problem)"
-        } else if outcome?.termination == nil || outcome?.error != nil {
+        } else if outcome.termination == nil || outcome.error != nil {
             (status.state, termination) = (.failed, .exited(ExitStatus.failure))
-            status.reason = outcome?.error ?? "the process \(CommandGuard.name) was killed; the command was ended"
+            status.reason = outcome.error
         }
         if status.state != .lost, let kill { status.reason = (status.reason.map { "\($0); " } ?? "") + kill }
         terminal?.restore(includingModes: status.state != .released)

@@ -31,6 +31,23 @@ void holdfast_set_name(const char *name);
 /* Returns a non-blocking descriptor that is readable when a child has ended, or -1. All threads must block SIGCHLD. */
 int holdfast_child_events(void);
 
+/* A pair of connected sockets that nothing reads or writes. */
+typedef struct {
+    int first, second;
+} holdfast_trigger;
+
+/*
+ * Makes the kernel send SIGKILL to a process group when the sockets are closed, also by the end of the caller. The order never applies
+ * to a later group with the same id. The group 0 withdraws it. Returns false and sets errno after a failure.
+ */
+bool holdfast_aim_trigger(holdfast_trigger trigger, int group);
+
+/* Returns a timer that kills the caller, even if it is suspended, or -1 and errno. Children do not inherit it. */
+int holdfast_create_kill_timer(void);
+
+/* Sets such a timer to a time of CLOCK_BOOTTIME. The time 0 stops it. */
+void holdfast_set_kill_timer(int timer, long milliseconds);
+
 typedef struct {
     unsigned user, group;
     /* The name by which the user's further groups are found, or null for none. */
@@ -44,9 +61,11 @@ typedef struct {
  * The kernel kills the program when the calling thread ends. Like a shell, the child exits with 127 if the program does not exist,
  * and with 126 if it cannot be executed. Returns the process id, or -1 and errno.
  *
+ * Unless the descriptors of `trigger` are -1, it is aimed at the program's own process group before the program runs.
+ *
  * If `error` is not null, waits until the program runs. If it cannot be executed, stores the errno there instead of printing a message.
  */
-int holdfast_start_command(char *const arguments[], bool shares_group, const holdfast_credentials *user, int *error);
+int holdfast_start_command(char *const arguments[], bool shares_group, const holdfast_credentials *user, holdfast_trigger trigger, int *error);
 
 /* Calls pidfd_open. Returns a descriptor, or -1 and errno. */
 int holdfast_open_process(int process);
