@@ -51,6 +51,8 @@ void holdfast_report_signal(int number, int descriptor) {
 
 void holdfast_adopt_orphans(void) { prctl(PR_SET_CHILD_SUBREAPER, 1); }
 
+bool holdfast_forbid_new_privileges(void) { return prctl(PR_SET_NO_NEW_PRIVS, 1L, 0L, 0L, 0L) == 0; }
+
 void holdfast_set_name(const char *name) { prctl(PR_SET_NAME, name); }
 
 int holdfast_child_events(void) {

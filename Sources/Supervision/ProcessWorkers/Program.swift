@@ -56,6 +56,9 @@ public struct Program: Sendable {
     /// The name or number of the user as which the program runs, with all groups of this user. The agent must run as
     /// root for this.
     public var user: String?
+    /// Whether the program may gain privileges, as `sudo` and `sendmail` do, while a lease covers it. An agent
+    /// without the capability `CAP_KILL` forbids that by default, because it could not kill a process of another user.
+    public var allowsNewPrivileges = false
     /// The maximum average number of output lines that are logged per second, from 1 to 10,000. A burst may have 50
     /// times as many lines. Nil means 100 for the journal and other log handlers, and no limit if the agent logs to its
     /// standard streams.
@@ -108,13 +111,15 @@ public struct Program: Sendable {
     }
 
     func service(stopTime: Duration? = nil) -> ServiceOptions {
-        ServiceOptions(
+        var service = ServiceOptions(
             stopSignal: self.stopSignal.number,
             signalTo: self.signalTo.scope,
             stopTimeout: stopTime,
             address: self.floatingAddress?.address,
             device: self.floatingAddress?.device
         )
+        service.allowsNewPrivileges = self.allowsNewPrivileges
+        return service
     }
 
     /// The name that messages use for the program.

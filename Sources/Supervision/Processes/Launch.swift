@@ -46,6 +46,7 @@ package struct Launch: Codable, Sendable {
     /// The environment variables that the program gets in addition to those of its guard process.
     private let environment: [String: String]
     private let isolation: Isolation?
+    private let allowsNewPrivileges: Bool
     let stopping: StopRules.Options
     package let deadlines: ProgramDeadlines?
     let address: FloatingAddress?
@@ -68,6 +69,7 @@ package struct Launch: Codable, Sendable {
             timeLimit: service.stopTimeout,
             waitsForJobs: isolation == nil
         )
+        self.allowsNewPrivileges = service.allowsNewPrivileges
         self.deadlines = deadlines
         self.address = service.floatingAddress
         self.usesNotifications = usesNotifications
@@ -86,13 +88,25 @@ package struct Launch: Codable, Sendable {
         // background jobs with SIGINT and SIGQUIT ignored.
         signal(self.stopping.signal, SIG_DFL)
         Self.makeNullInputWritable()
+        // Without `CAP_KILL`, the guard could not enforce a deadline once `sudo` has changed the program's user.
+        if self.deadlines != nil, !self.allowsNewPrivileges, !ProcessStatus(of: "self").has(.kill) {
+            guard holdfast_forbid_new_privileges() else {
+                throw LaunchError("cannot set no_new_privs; allow prctl in the sandbox, or allow new privileges", errno)
+            }
+        }
         let arguments: [UnsafeMutablePointer<CChar>?] =
             self.arguments.map { strdup($0.map { CChar(truncatingIfNeeded: $0) } + [0]) } + [nil]
         let trigger = order?.firstTrigger ?? holdfast_trigger(first: -1, second: -1)
         var error: Int32 = 0
         let first =
             if self.isolation == nil {
-                holdfast_start_command(arguments, close(open("/dev/tty", O_RDONLY | O_NONBLOCK)) == 0, nil, trigger, nil)
+                holdfast_start_command(
+                    arguments,
+                    close(open("/dev/tty", O_RDONLY | O_NONBLOCK)) == 0,
+                    nil,
+                    trigger,
+                    nil
+                )
             } else {
                 withUnsafePointer(to: user?.credentials ?? holdfast_credentials()) {
                     holdfast_start_command(arguments, false, user == nil ? nil : $0, trigger, &error)

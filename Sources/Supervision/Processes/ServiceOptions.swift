@@ -18,6 +18,8 @@ package struct ServiceOptions: Sendable {
     package var startTimeout: Duration?
     /// The interval between health checks, which is also the time limit of each check.
     package var probeInterval = ProbeRules.defaultInterval
+    /// Whether the service may gain privileges under a lease, although its guard may then be unable to kill it.
+    package var allowsNewPrivileges = false
     package var address: String?
     package var device: String?
     /// The terms of the service's lease. Nil if there is no lease, or if an `Election` determines its terms.

@@ -28,6 +28,7 @@ package struct ProgramDeclaration: AgentSettings {
     var stopTimeout = ServiceOptions.defaultStopTimeout
     var signalTo = SignalScope.server.rawValue
     var user: String?
+    var allowNewPrivileges = false
     var logLinesPerSecond: Int?
     var rawOutput = false
     package var lease: String?
@@ -44,6 +45,7 @@ package struct ProgramDeclaration: AgentSettings {
     package enum CodingKeys: String, CodingKey, CaseIterable {
         case command, needs, after, job, essential, environment, directory, notify, probe, user, lease
         case manual, holder, value, priority, slots, grace, address, device, watchdog
+        case allowNewPrivileges = "allow-new-privileges"
         case endsStack = "ends-stack"
         case handOver = "hand-over"
         case probeInterval = "probe-interval"
@@ -194,6 +196,7 @@ package struct ProgramDeclaration: AgentSettings {
         program.stopSignal = .init(number: self.service.stopSignal ?? SIGTERM)
         program.signalTo = .init(scope: self.service.signalTo ?? .server)
         (program.logLinesPerSecond, program.hasRawOutput) = (self.logLinesPerSecond, self.rawOutput)
+        program.allowsNewPrivileges = self.allowNewPrivileges
         program.isFromFile = true
         return program
     }

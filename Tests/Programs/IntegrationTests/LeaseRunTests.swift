@@ -118,7 +118,7 @@ import Testing
             try await shell.expect("install -o 65534 -m 4755 /usr/bin/setpriv become; chmod 711 .")
             let command = "sh -c 'echo $$ >other; exec ./become --reuid 65534 sleep 300'"
             let run = try shell.start(
-                "exec setpriv --bounding-set -kill,-setuid \(self.run) second --for 8s -- \(command)"
+                "exec setpriv --bounding-set -kill,-setuid \(self.run) second --for 8s --allow-new-privileges -- \(command)"
             )
             let other = try await shell.process("other")
             try await shell.waitForOutput("cannot send signals to")

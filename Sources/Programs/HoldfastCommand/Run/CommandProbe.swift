@@ -15,6 +15,7 @@ struct CommandProbe: Sendable {
     var environment: [String: String] = [:]
     let interval: Duration
     let startTime: Duration
+    let allowsNewPrivileges: Bool
 
     /// Repeats the health check until the command must be stopped, and returns the reason. Throws only
     /// `CancellationError`.
@@ -42,10 +43,12 @@ struct CommandProbe: Sendable {
         _ = startOwnProgram(as: Self.guardName, passing: other)
         close(other)
         let deadline = Uptime.sinceBoot() + limit
+        var service = ServiceOptions(stopSignal: SIGKILL, signalTo: .all, stopTimeout: .zero)
+        service.allowsNewPrivileges = self.allowsNewPrivileges
         let launch = Launch(
             arguments: ["/bin/sh", "-c", self.script].map { Array($0.utf8) },
             environment: self.environment,
-            service: ServiceOptions(stopSignal: SIGKILL, signalTo: .all, stopTimeout: .zero),
+            service: service,
             deadlines: ProgramDeadlines(stop: deadline, kill: deadline),
             usesNotifications: false,
             isolation: .init()

@@ -117,6 +117,14 @@ struct LeaseRun: ClusterCommand {
     @Option(help: "The network device for --address, such as eth0.")
     var device: String?
 
+    @Flag(
+        help: """
+            Let the command and its probe gain privileges, as sudo and sendmail do. Without root, a process of \
+            another user cannot be killed, and continues if the lease is lost.
+            """
+    )
+    var allowNewPrivileges = false
+
     @Option(help: ArgumentHelp("Write what became of the lease to this file, as JSON.", valueName: "file"))
     var statusFile: String?
 
@@ -136,7 +144,8 @@ struct LeaseRun: ClusterCommand {
             CommandProbe(
                 script: $0,
                 interval: self.service.probeInterval,
-                startTime: self.service.startTimeout ?? .zero
+                startTime: self.service.startTimeout ?? .zero,
+                allowsNewPrivileges: self.allowNewPrivileges
             )
         }
     }
@@ -170,6 +179,7 @@ struct LeaseRun: ClusterCommand {
         )
         service.startTimeout = self.startTimeout?.duration ?? self.probe.map { _ in ServiceOptions.defaultStartTimeout }
         if let interval = self.probeInterval { service.probeInterval = interval.duration }
+        service.allowsNewPrivileges = self.allowNewPrivileges
         return service
     }
 

@@ -25,6 +25,9 @@ void holdfast_handle_crashes(void);
 /* Makes the caller the parent of each descendant whose own parent ends. */
 void holdfast_adopt_orphans(void);
 
+/* Sets no_new_privs for the calling thread and all processes that it starts. Returns false and sets errno after a failure. */
+bool holdfast_forbid_new_privileges(void);
+
 /* Sets the name that ps and pkill use for the caller. */
 void holdfast_set_name(const char *name);
 
