@@ -12,6 +12,7 @@ SECONDS, COMPUTES = int(os.environ["LEASE_SECONDS"]), os.environ["LOAD"] == "com
 LEASES = [f"{os.environ['LEASE_PREFIX']}{number}" for number in range(int(os.environ["LEASE_COUNT"]))]
 PAUSE = 1 if len(LEASES) > 100 else 0.1
 STEPS = os.open("steps", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+PR_SET_DUMPABLE = 4
 now = time.monotonic
 
 
@@ -45,6 +46,34 @@ def leak_threads():
         while os.path.exists("leak") and threading.active_count() < 500: threading.Thread(target=time.sleep, args=[999], daemon=True).start()
 
 
+def fork_workers(marker: str) -> None:
+    """When the file `fork` appears, creates the file `marker`, and starts two workers that ignore SIGTERM.
+
+    They continue the caller's loop, and one leaves the process group. If the file `hide` exists, all three processes forbid core dumps,
+    so that /proc can hide them.
+    """
+    if not os.path.exists("fork") or os.path.exists(marker):
+        return
+    if os.path.exists("hide"):
+        import ctypes
+        ctypes.CDLL(None).prctl(PR_SET_DUMPABLE, ctypes.c_long(0))
+    open(marker, "w").close()
+    for is_daemon in False, True:
+        if os.fork() == 0:
+            signal.signal(signal.SIGTERM, signal.SIG_IGN)
+            if is_daemon:
+                os.setsid()
+            threading.Thread(target=exit_after_trial, daemon=True).start()
+            return
+
+
+def exit_after_trial() -> None:
+    """Ends a worker that nothing has killed, when the trial removes its folder."""
+    while os.path.exists("fork"):
+        time.sleep(1)
+    os._exit(0)
+
+
 def service():
     """The program that a supervisor runs under a lease. If it computes, it has workers that ignore SIGTERM or leave its process group."""
     with open("pid", "w") as file: print(os.getpid(), file=file)
@@ -57,6 +86,7 @@ def service():
                 break
     while step(LEASES[0], os.environ["HOLDFAST_TOKEN"], lambda: True):
         leak_threads()
+        fork_workers("pid.forked")
         pause()
 
 
@@ -68,6 +98,7 @@ def slow():
     while (start := now()) < min(ends):
         os.write(STEPS, f"{LEASES[0]} {os.environ['HOLDFAST_TOKEN']} {start}\n".encode())
         leak_threads()
+        fork_workers("slow-pid.forked")
         time.sleep(PAUSE)
 
 

@@ -2,9 +2,9 @@
 
 All rows share one cluster. Each has the contenders `a` and `b`, which run on two hosts, or as plugins of the controllers 1 and 2.
 """
-import collections, contextlib, dataclasses, json, os, pathlib, re, shutil, signal, ssl, struct, subprocess, time, urllib.request
+import collections, contextlib, ctypes, dataclasses, json, os, pathlib, re, shutil, signal, ssl, struct, subprocess, time, urllib.request
 
-from faulty_cluster import IDS, OTHER_CLIENTS, Cluster, ask, leader, now, wait_for
+from faulty_cluster import IDS, OTHER_CLIENTS, Cluster, ask, leader, libc, now, wait_for
 from tenures import leases_with_two_holders
 
 HOSTS, PLUGIN_CONTROLLERS = dict(zip("ab", OTHER_CLIENTS)), {"a": 1, "b": 2}
@@ -15,6 +15,16 @@ def holdfast(*arguments):
     result = subprocess.run(["holdfast", *map(str, arguments), "--format", "json"], capture_output=True, text=True)
     assert result.returncode == 0, f"{arguments}: {result.stdout}{result.stderr}"
     return json.loads(result.stdout)
+
+
+def hide_processes() -> None:
+    """Gives the programs that this process starts the /proc of a unit with ProtectProc=invisible. This process still sees everything."""
+    new_mounts, drop_capability, cap_sys_ptrace = 0x20000, 24, 19
+    assert libc.unshare(new_mounts) == 0, "cannot create a mount namespace"
+    subprocess.run(["mount", "--make-rprivate", "/"], check=True)
+    # By default, the group of root is exempt.
+    subprocess.run(["mount", "-t", "proc", "-o", "hidepid=invisible,gid=65534", "proc", "/proc"], check=True)
+    assert libc.prctl(drop_capability, ctypes.c_long(cap_sys_ptrace)) == 0, "cannot drop CAP_SYS_PTRACE"
 
 
 @dataclasses.dataclass
@@ -62,6 +72,10 @@ class Contender:
     def main_process(self):
         return self.trial.cluster.controllers[PLUGIN_CONTROLLERS[self.side] - 1] if self.row.is_plugin else self.process
 
+    def program(self) -> int:
+        """Returns the id of the program that stops first."""
+        return int(next(file for name in ["slow-pid", "pid"] if (file := self.folder / name).exists()).read_text())
+
     def resources(self):
         """Returns the id of the process that holds the leases, its number of descriptors, and its private memory in kilobytes."""
         id = self.main_process().pid
@@ -76,6 +90,8 @@ class Trial:
         self.column, self.rows, self.folder, self.cleanup, self.seconds = column, rows, folder, cleanup, column.seconds
         self.violations, self.takeovers = collections.defaultdict(list), {}
         if column.steps_clock: self.preload_clock()
+        if column.hides_processes:
+            hide_processes()
         self.cluster = Cluster(folder, cleanup, name=f"holders-{column.name}")
         leader()
         holdfast("account", "add", "app", "--role", "user", "--save", folder / "app.json")
