@@ -72,10 +72,10 @@ package struct ProgramOutcome: Codable, Sendable {
 
     package init(error: String? = nil) { self.error = error }
 
-    /// The outcome of a program whose guard was killed, which `problem` describes. After the program's deadline, the
-    /// cause is the guard's own `KillOrder`, so the outcome is the same as if the guard had killed the program.
+    /// The outcome of a program whose guard was killed, which `problem` describes. If the program had to stop for
+    /// its lease, the cause is the guard's own `KillOrder`. The outcome is then the same as after a kill by the guard.
     package static func withoutGuard(_ problem: String, deadlines: ProgramDeadlines?, now: Uptime) -> ProgramOutcome {
-        guard let deadlines, now >= deadlines.kill else { return ProgramOutcome(error: problem) }
+        guard let deadlines, now >= deadlines.stop else { return ProgramOutcome(error: problem) }
         var outcome = ProgramOutcome()
         (outcome.termination, outcome.isLate, outcome.kill) = (.signalled(SIGKILL), true, .init(cause: .deadline))
         return outcome
