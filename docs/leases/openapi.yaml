@@ -114,6 +114,7 @@ paths:
       summary: Release a lease, or withdraw a candidacy
       description: >-
         Only operators can omit `holder`. The lease then ends when its granted time has passed.
+        The same happens if `instance` lacks its private part.
       requestBody:
         required: true
         content:
@@ -493,7 +494,10 @@ components:
       description: For the user `alice`, this is `alice` or begins with `alice/`.
     Instance:
       $ref: "#/components/schemas/OptionalName"
-      description: A new random text for each tenure. Without one, all programs with the same holder share the lease. Requires `holder`.
+      description: >-
+        A new random text for each tenure. Without one, all programs with the same holder share the lease. Requires `holder`.
+        An instance of the form `SHOWN.PRIVATE` has a private part of 32 characters, which the cluster never shows, and which a release needs.
+        `SHOWN` is `@` and the first 12 characters of the private part's SHA-256 hash in base64url.
     Value:
       $ref: "#/components/schemas/OptionalName"
       description: A text that others can read. Only the first claim of a tenure sets it. Later ones with another value get the reason `value-unchanged`.

@@ -28,6 +28,7 @@ from ._errors import (
     TryAgainError,
     UnavailableError,
 )
+from ._instance import shown_part
 from ._silence import Budget, SilenceDetector
 from ._threads import original
 
@@ -109,6 +110,7 @@ class Connection:
         self._last_response = self._round_trip = 0.0
         self._wait_turn = asyncio.Lock()
         self.is_usable = True
+        self._knows_private_instances = False
         self.ready: asyncio.Future[HoldfastError | None] = asyncio.Future()
         self._ids = itertools.count(1)
         self._calls: dict[int, Call] = {}
@@ -163,7 +165,7 @@ class Connection:
             self._set_detector_timer()
         try:
             async with asyncio.timeout(call.timeout + 1):
-                await self._socket.send_json({"request-id": id} | call.request)
+                await self._socket.send_json({"request-id": id} | self._adapt(call.request))
                 return await call.response
         except (OSError, aiohttp.ClientError) as error:
             # A controller that still answers other calls is only busy.
@@ -174,6 +176,13 @@ class Connection:
             self._end_urgency(call)
             del self._calls[id]
             self._close_if_unused()
+
+    def _adapt(self, request: JSON) -> JSON:
+        """A controller of release 1.0.0-rc.2 or older would take the whole text of an instance for another one."""
+        if self._knows_private_instances or request["request"] != "Revoke":
+            return request
+        items = [item | {"instance": shown_part(item["instance"])} for item in request["params"]["leases"]]
+        return request | {"params": request["params"] | {"leases": items}}
 
     def _end_urgency(self, call: Call) -> None:
         if call.is_urgent:
@@ -306,7 +315,8 @@ class Connection:
         await self._socket.send_json(
             {"request-id": next(self._ids), "type": "Admin", "version": 3, "request": "Login", "params": login}
         )
-        self._response(await self._socket.receive_json(), LoginError)
+        welcome = self._response(await self._socket.receive_json(), LoginError)
+        self._knows_private_instances = bool(welcome.get("private-instances"))
         self._round_trip = now() - start
         self._detector = SilenceDetector(self._round_trip)
 

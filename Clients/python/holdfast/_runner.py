@@ -18,6 +18,7 @@ from ._errors import (
     UnavailableError,
 )
 from ._holding import Action, Answer, Attempt, Event, Hold, Holding, Terms, Wait, WaitEnded
+from ._instance import shown_part, with_private_part
 from ._lease import Lease, LeaseOptions
 from ._sender import Operation, Sender
 
@@ -81,7 +82,9 @@ class Runner:
         self.sender, self.controllers, self.name, self.claim = sender, sender.controllers, name, claim
         self.key: JSON = {"lease": name, "namespace": claim.namespace}
         # With a new instance for each tenure, a late request cannot affect another one.
-        self.identity = self.key | {"holder": claim.holder or sender.default_holder, "instance": sender.new_id()[:16]}
+        self._instance = with_private_part(sender.new_id())
+        holder = claim.holder or sender.default_holder
+        self.identity = self.key | {"holder": holder, "instance": shown_part(self._instance)}
         self.holding = Holding(claim.terms, waiting, now(), random.random)
         self.lease: Lease | None = None
         self._on_result, self._on_end, self._has_result = on_result, on_end, False
@@ -232,7 +235,7 @@ class Runner:
             case "resolve":
                 return self.key | self._direct_claim
             case "revoke":
-                return self.identity
+                return self.identity | {"instance": self._instance}
 
     def _receive(self, attempt: Attempt, result: JSON | HoldfastError) -> None:
         self._is_latest_answered |= attempt.number == self._latest_number

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import ctypes
+import json
 import logging
 import signal
 import threading
@@ -302,3 +303,22 @@ def test_calls_that_would_not_protect_a_coroutine_are_rejected(client, name):
         client.lease(name)(asyncio.sleep)
     with pytest.raises(TypeError), client.lease(name) as lease:
         lease.on_lost(asyncio.sleep)
+
+
+def test_the_shown_instance_does_not_free_a_lease(cluster, client, name):
+    with client.lease(name, duration=3600) as lease:
+        shown = json.loads(cluster.admin("lease", "check", name, "--format", "json"))
+        cluster.admin("lease", "revoke", name, "--holder", shown["holder"], "--instance", shown["instance"])
+        assert client.status(name).token == lease.token
+        assert lease.requested.wait() and lease.is_safe
+    assert client.status(name).holder is None
+
+
+def test_an_older_controller_gets_only_the_shown_part_of_an_instance(client, name):
+    client.status(name)
+    connection = client._state.controllers.current
+    connection._knows_private_instances = False
+    with client.lease(name, duration=3600) as lease:
+        pass
+    # This controller is not an older one, so it takes the release for an operator's revoke.
+    assert client.status(name).token == lease.token

@@ -1,3 +1,4 @@
+import HoldfastAPIMessages
 import HoldfastHolding
 package import HoldfastJSON
 import HoldfastRPC
@@ -14,6 +15,9 @@ public final class ControllerConnection: Sendable {
     /// Whether `address` can lead to more than one controller, for example because it is the address of a load
     /// balancer.
     let isShared: Bool
+    /// False for a controller of release 1.0.0-rc.2 or older, which would take the whole text of a `PrivateInstance`
+    /// for another instance.
+    private let knowsPrivateInstances: Bool
     private let rpc: RPCClient
     let globalTime: GlobalTimeEstimate
     let loop: ClientLoop
@@ -35,6 +39,7 @@ public final class ControllerConnection: Sendable {
         address: String,
         serverVersion: String?,
         isShared: Bool,
+        knowsPrivateInstances: Bool,
         rpc: RPCClient,
         roundTrip: Duration,
         connector: ControllerConnector
@@ -42,6 +47,7 @@ public final class ControllerConnection: Sendable {
         self.address = address
         self.serverVersion = serverVersion
         self.isShared = isShared
+        self.knowsPrivateInstances = knowsPrivateInstances
         self.rpc = rpc
         self.globalTime = connector.globalTime
         self.loop = connector.loop
@@ -100,6 +106,7 @@ public final class ControllerConnection: Sendable {
                 address: address,
                 serverVersion: version,
                 isShared: isShared,
+                knowsPrivateInstances: login[PrivateInstance.loginKey] == true,
                 rpc: rpc,
                 roundTrip: .now - start,
                 connector: connector
@@ -191,6 +198,7 @@ public final class ControllerConnection: Sendable {
         mayWait: Bool,
         completion: @escaping @Sendable (Result<JSONValue, any Error>) -> Void
     ) {
+        let params = self.knowsPrivateInstances || method != "Revoke" ? params : Self.removingPrivateParts(from: params)
         if !mayWait { self.pinger.callBegan() }
         self.rpc.begin(
             facade: "Lease",
@@ -207,6 +215,15 @@ public final class ControllerConnection: Sendable {
             }
             completion(result.mapError(self.failed))
         }
+    }
+
+    private static func removingPrivateParts(from params: JSONObject) -> JSONObject {
+        let items = (params["leases"]?.array ?? []).map { item -> JSONValue in
+            var fields = item.object ?? [:]
+            fields["instance"] = JSONValue.shownPart(of: item["instance"]?.string)
+            return .object(fields)
+        }
+        return ["leases": .array(items)]
     }
 
     private static func adding(_ wait: Duration, to params: consuming JSONObject) -> JSONValue {

@@ -1,3 +1,4 @@
+import HoldfastAPIMessages
 package import HoldfastHolding
 import HoldfastUtilities
 
@@ -57,8 +58,11 @@ extension HoldingOperations {
     ) async throws -> HeldLease {
         var terms = contender.terms
         terms.claimsDirectly = false
+        // These operations do not pass through the API, which would remove the private part.
+        var claim = try contender.claim(of: lease)
+        claim.instance = claim.instance.map(PrivateInstance.shownPart(of:))
         return try await HoldingRunner(
-            contender.claim(of: lease),
+            claim,
             terms,
             waiting: waiting,
             self,

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import HoldfastAPIMessages
 import HoldfastHolding
 import HoldfastUtilities
 
@@ -8,8 +9,10 @@ public struct Contender: Sendable, Hashable {
     ///
     /// The client puts the name of its account in front, as in `alice/host-12-x4k9`, because users can hold leases only
     /// under their own name.
-    public static let defaultHolder =
-        "\(ProcessInfo.processInfo.hostName)-\(ProcessInfo.processInfo.processIdentifier)-\(newInstance().suffix(4))"
+    public static let defaultHolder: String = {
+        let random = String(UInt64.random(in: .min ... .max), radix: 36).suffix(4)
+        return "\(ProcessInfo.processInfo.hostName)-\(ProcessInfo.processInfo.processIdentifier)-\(random)"
+    }()
 
     /// The name under which the lease is held. Even two contenders with the same name never hold the lease at the same
     /// time.
@@ -63,7 +66,7 @@ public struct Contender: Sendable, Hashable {
         var claim = ClaimRequest(
             lease,
             holder: self.holder,
-            instance: newInstance(),
+            instance: PrivateInstance.random(),
             for: self.duration,
             priority: self.priority
         )
@@ -71,9 +74,6 @@ public struct Contender: Sendable, Hashable {
         return claim
     }
 }
-
-/// Returns a random text that distinguishes holders with the same name.
-func newInstance() -> String { String(UInt64.random(in: .min ... .max), radix: 36) }
 
 /// Why a contender does not have a lease yet.
 @nonexhaustive public enum WaitReason: Sendable, Hashable, CustomStringConvertible {

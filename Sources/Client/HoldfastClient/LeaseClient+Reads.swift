@@ -23,7 +23,7 @@ public struct CheckRequest: Sendable, Hashable {
     var json: JSONValue {
         .object(
             self.lease.json([
-                "holder": self.holder.map { .string($0) }, "instance": self.instance.map { .string($0) },
+                "holder": self.holder.map { .string($0) }, "instance": .shownPart(of: self.instance),
                 "token": .token(self.token),
             ])
         )

@@ -1,3 +1,5 @@
+import HoldfastAPIMessages
+
 extension Lease {
     /// Returns `count` leases, called *slots*, so that `count` holders can work at the same time. The slots are this
     /// lease, `NAME#2`, `NAME#3` and so on. All holders must use the same count.
@@ -113,8 +115,11 @@ extension [LeaseStatus] {
     /// Returns the slot that this holder has. If the holder has several slots, returns the one with the most time left.
     /// That can happen after the holder has waited for a slot, and the additional slots then expire within seconds.
     func slot(heldBy holder: String, instance: String?) -> Lease? {
-        self.filter { $0.holder == holder && $0.instance == instance }.max {
-            $0.expiresIn ?? .zero < $1.expiresIn ?? .zero
-        }?.lease
+        // Compare bytes, as the cluster does.
+        let instance = PrivateInstance.shownPart(of: instance ?? "")
+        let held = self.filter {
+            $0.holder?.utf8.elementsEqual(holder.utf8) == true && ($0.instance ?? "").utf8.elementsEqual(instance.utf8)
+        }
+        return held.max { $0.expiresIn ?? .zero < $1.expiresIn ?? .zero }?.lease
     }
 }

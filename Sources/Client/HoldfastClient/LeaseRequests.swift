@@ -1,3 +1,4 @@
+import HoldfastAPIMessages
 import HoldfastJSON
 import HoldfastRPC
 
@@ -71,12 +72,15 @@ public struct RevokeRequest: Sendable, Hashable {
     /// that was granted to the holder has passed.
     public var holder: String?
     /// The instance with which the lease was claimed, if there was one. See `ClaimRequest.instance`.
+    ///
+    /// `HeldLease.instance` can have a private part, which reads such as `LeaseClient.check` do not show. Without that
+    /// part, the revoke has the same effect as one without a `holder`, but only if this instance holds the lease.
     public var instance: String?
     /// The fencing token of the lease to revoke. If the lease has another token now, it is not revoked. `nil` if the
     /// token does not matter.
     public var token: UInt64?
-    /// Whether the lease becomes free immediately even if `holder` is `nil`. This is dangerous, because the previous
-    /// holder can still be active when another client gets the lease.
+    /// Whether the lease becomes free immediately even if the revoke does not come from its holder. This is dangerous,
+    /// because the previous holder can still be active when another client gets the lease.
     public var force: Bool
     /// The id of the operation. All attempts of the same operation must use the same id.
     public var operation: OperationID
@@ -142,6 +146,10 @@ extension LeaseRequest {
 
 extension JSONValue {
     static func token(_ token: UInt64?) -> JSONValue? { token.map { .int(Int64(clamping: $0)) } }
+
+    static func shownPart(of instance: String?) -> JSONValue? {
+        instance.map { .string(PrivateInstance.shownPart(of: $0)) }
+    }
 }
 
 extension ClaimRequest: LeaseRequest {
@@ -150,7 +158,7 @@ extension ClaimRequest: LeaseRequest {
     func json(for method: String) -> JSONObject {
         let isClaim = method == "Claim"
         return self.lease.json([
-            "holder": .string(self.holder), "instance": self.instance.map { .string($0) },
+            "holder": .string(self.holder), "instance": .shownPart(of: self.instance),
             "duration-ms": self.isInSession ? nil : .int(self.duration.clampedMilliseconds),
             "token": .token(isClaim ? self.standbyToken : self.token), "session": self.isInSession ? true : nil,
             "priority": isClaim ? self.priority.map { .int(Int64($0)) } : nil,

@@ -1,3 +1,4 @@
+import HoldfastAPIMessages
 import HoldfastHolding
 import HoldfastUtilities
 
@@ -14,7 +15,10 @@ public final class LeaseSession: Sendable {
     /// The name of the holder of all leases in this session.
     public var holder: String { self.own.holder }
     /// A random text that identifies the session. It distinguishes this holder from others with the same name.
-    public var instance: String { self.own.instance }
+    ///
+    /// This is the text that other clients see, so a revoke with it does not count as a release. Only `revoke` and
+    /// `HeldLease.release()` release a lease of this session.
+    public var instance: String { PrivateInstance.shownPart(of: self.own.instance) }
     let client: LeaseClient
     /// The lease in the namespace `session` that represents this session.
     let own: HeldLease
@@ -202,9 +206,9 @@ extension LeaseClient {
         // so that a cancelled claim does not block other clients for long. That is unnecessary here, because no other
         // client ever claims this lease.
         (terms.claimDuration, terms.claimsDirectly) = (duration, false)
-        let instance = newInstance()
+        let instance = PrivateInstance.random()
         let claim = ClaimRequest(
-            Lease(instance, namespace: "session", model: model),
+            Lease(PrivateInstance.shownPart(of: instance), namespace: "session", model: model),
             holder: holder,
             instance: instance,
             for: duration

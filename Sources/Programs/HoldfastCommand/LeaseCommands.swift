@@ -1,5 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
+import HoldfastAPIMessages
 import HoldfastClient
 import HoldfastCommandLineSupport
 import HoldfastExternalPrograms
@@ -303,7 +304,12 @@ struct Revoke: ClusterCommand {
     )
     var holder: String?
 
-    @Option(help: "The instance of the holder, if the lease was claimed with one.")
+    @Option(
+        help: """
+            The instance of the holder, if the lease was claimed with one. The instance that 'lease check --format json' \
+            shows for 'lease run' or a client library frees the lease at once only with --force.
+            """
+    )
     var instance: String?
 
     @Option(help: "Only revoke the lease if it still has this fencing token.")
@@ -344,8 +350,10 @@ struct Revoke: ClusterCommand {
         do {
             return try await client.revoke(status.lease, token: status.token, force: self.force)
         } catch let error as LeaseClientError where error.message.contains("permission denied") {
+            let instance = status.instance ?? ""
+            let options = "--instance \(instance)" + (PrivateInstance.permitsRelease(instance) ? "" : " --force")
             Terminal.printError(
-                "\(status.lease): its holder has an instance. Stop that program, or add --instance \(status.instance ?? "") if it has ended"
+                "\(status.lease): its holder has an instance. Stop that program, or add \(options) if it has ended"
             )
             return nil
         }

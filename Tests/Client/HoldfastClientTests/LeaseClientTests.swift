@@ -1,3 +1,4 @@
+import HoldfastAPIMessages
 import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
@@ -28,6 +29,18 @@ struct LeaseClientTests {
         try await body(client, controller, leases)
         await client.close()
         await controller.stop()
+    }
+
+    @Test("a controller that does not know private parts gets only the shown part of an instance")
+    func olderController() async throws {
+        try await self.with { client, controller, _ in
+            let instance = PrivateInstance.random()
+            _ = try await client.claim("db", holder: "a", instance: instance, for: .seconds(30), timeout: .long)
+            _ = try await client.check("db", holder: "a", instance: instance, timeout: .long)
+            _ = try await client.revoke("db", holder: "a", instance: instance, timeout: .long)
+            let sent = controller.received.compactMap { $0.params["leases"]?.array?.first?["instance"]?.string }
+            #expect(Set(sent) == [PrivateInstance.shownPart(of: instance)] && sent.count >= 3)
+        }
     }
 
     @Test("a claim sends the fields of the protocol, and returns the holder, the token and the times")

@@ -26,10 +26,12 @@ import Testing
             let (main, _) = (try await shell.process("main"), try await shell.process("job"))
             try await eventually { !self.exists(main) }
             #expect(try await shell.run("holdfast lease run db --holder a --no-wait -- true") == 3)
+            let instance = try #require(try await shell.client.check("db").instance)
             try shell.remove("job")
             #expect(try await run.status() == 75)
             #expect(try await shell.holder() == nil)
             #expect(try self.status(shell)["state"] == "released")
+            #expect(shell.text("status").contains("\"\(instance)\""), "the private part must stay out of the file")
             #expect(try self.status(shell)["command-status"] == 75)
         }
     }

@@ -27,6 +27,45 @@ import Testing
         }
     }
 
+    @Test("guarantee 2: what others can read of a holder frees its lease at once only with force")
+    func shownInstance() async throws {
+        try await TestCluster.withClient(size: 1) { client, _ in
+            let held = try await client.hold("db", as: Contender(for: .seconds(3_600)))
+            let shown = try await [
+                client.check("db").instance, client.list().leases.first?.instance, client.history("db").last?.instance,
+                client.claim("db", holder: "other", for: .seconds(30)).instance,
+            ]
+            for instance in shown {
+                let result = try await client.revoke("db", holder: held.holder, instance: instance)
+                #expect(result.outcome == .applied)
+                #expect(try await client.check("db", instance: held.instance, token: held.token).matches)
+            }
+            try await held.untilRequested()
+            _ = try await client.revoke("db", holder: held.holder, instance: held.instance)
+            #expect(try await client.check("db").holder == nil)
+        }
+    }
+
+    @Test("a session notices each revoke that names it, and only its own releases count as such")
+    func revokesWithInstance() async throws {
+        try await TestCluster.withClient(size: 1) { client, _ in
+            try await client.withSession(for: .seconds(3_600)) { session in
+                let (asked, forced, released) = try await (session.hold("a"), session.hold("b"), session.hold("c"))
+                _ = try await client.revoke("a", holder: asked.holder, instance: asked.instance)
+                try #require(await client.check("a").token == asked.token)
+                try await asked.untilRequested()
+                _ = try await client.revoke("b", holder: session.holder, instance: session.instance, force: true)
+                try await forced.untilLost()
+                await released.release()
+                try await eventually { try await client.history("c").last?.isReleased == true }
+
+                let own = try #require(await client.list(ListQuery(namespace: "session")).leases.first).lease
+                _ = try await client.revoke(own, holder: session.holder, instance: own.name)
+                #expect(try await client.check(own).holder == session.holder)
+            }
+        }
+    }
+
     @Test("a lease in a session names the failed log-in if it is lost because the account token has ended")
     func lossAfterRotation() async throws {
         try await Shell.with { shell in

@@ -6,8 +6,8 @@ import Logging
 
 /// Logs which client did what. Thread-safe.
 ///
-/// Changes by operators and administrators are always logged. Log-ins, rejected calls and the actions of Juju's agents
-/// are rate-limited, so that a client cannot flood the journal with them.
+/// Changes by operators and administrators are always logged. Log-ins, rejected calls and the actions of all other
+/// accounts are rate-limited, so that a client cannot flood the journal with them.
 final class AuditLog: Sendable {
     enum Event: String, CaseIterable {
         case login
@@ -50,7 +50,7 @@ final class AuditLog: Sendable {
             event,
             account: account,
             address: client.address,
-            isLimited: client.role == .agent,
+            isLimited: !client.role.includes(.operator),
             "\(name) from \(client.address) \(action())"
         )
     }
@@ -87,7 +87,7 @@ final class AuditLog: Sendable {
         }
     }
 
-    /// Logs pins, and revokes that do not name the holder. Ignores other operations.
+    /// Logs pins, and revokes that do not come from the holder. Ignores other operations.
     func record(_ operations: [LeaseOperation], _ outcomes: [OperationOutcome], _ client: APIClient) {
         for (operation, outcome) in zip(operations, outcomes) {
             let action: String

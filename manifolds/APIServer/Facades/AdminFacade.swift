@@ -1,4 +1,5 @@
 import FoundationEssentials
+import HoldfastAPIMessages
 import HoldfastClusterIdentity
 import HoldfastJSON
 import HoldfastLeases
@@ -93,6 +94,7 @@ struct Login: Sendable {
         answer["server-version"] = .string(self.jujuVersion)
         answer["holdfast-version"] = .string(services.version)
         answer["role"] = .string(client.role.rawValue)
+        answer[PrivateInstance.loginKey] = true
         return answer
     }
 

@@ -71,7 +71,8 @@ extension Facade.Method {
             let bulk = try BulkParameters(call.parameters)
             let globalTime = call.services.globalTime
             var hasRejectedTimeLimit = false
-            let (operations, invalid) = InvalidItems.decode(bulk.items) { value throws(RPCFailure) in
+            var foreignRevokes: Set<OperationID> = []
+            var (operations, invalid) = InvalidItems.decode(bulk.items) { value throws(RPCFailure) in
                 let item = try LeaseItem(value, knowing: known, models: call.client.models)
                 let operation = LeaseOperation(
                     id: (isQuery ? nil : try item.operationID()) ?? call.client.operationIDs.next(),
@@ -79,6 +80,7 @@ extension Facade.Method {
                     command: try command(item, call),
                     token: try item.fields.token()
                 )
+                if operation.kind == .revoke, item.lacksPrivatePart { foreignRevokes.insert(operation.id) }
                 // Reject an operation whose `notAfter` is too far in the future. If this controller has no global time
                 // yet, skip the check. The replicas still check `notAfter` when they apply the operation.
                 guard let globalTime, operation.notAfter > globalTime.horizon else { return operation }
@@ -86,13 +88,22 @@ extension Facade.Method {
                 throw .timeLimitTooLate(now: globalTime)
             }
             if hasRejectedTimeLimit, call.replicaDelay == nil { throw .needsCurrentReplica }
+            try call.client.checkRole(for: operations)
+            if !foreignRevokes.isEmpty {
+                guard call.replicaDelay != nil else { throw .needsCurrentReplica }
+                guard let raft = call.services.raft.current else { throw .tryAgain(Rejection(.tryAgain)) }
+                for index in operations.indices where foreignRevokes.contains(operations[index].id) {
+                    let newID = call.client.operationIDs.next()
+                    operations[index] = raft.read { $0.operatorsRevoke(for: operations[index], queryID: newID) }
+                }
+            }
             try call.perform(operations, invalid, timeout: bulk.timeout - (call.replicaDelay ?? .zero), reply)
         }
     }
 }
 
 extension FacadeCall {
-    /// Authorizes and performs operations, and replies with the outcomes of all items.
+    /// Authorizes and performs operations that the client's role permits, and replies with the outcomes of all items.
     fileprivate func perform(
         _ operations: [LeaseOperation],
         _ invalid: InvalidItems,
@@ -100,7 +111,6 @@ extension FacadeCall {
         _ reply: RPCReply
     ) throws(RPCFailure) {
         let (client, services) = (self.client, self.services)
-        try client.checkRole(for: operations)
         let reserved: Usage
         do { reserved = try client.authorize(operations, raft: services.raft.current) } catch {
             throw self.replicaDelay == nil && !error.isTemporary ? .needsCurrentReplica : error

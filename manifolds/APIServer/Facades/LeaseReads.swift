@@ -33,7 +33,7 @@ enum LeaseReads {
             return Query(
                 key: item.key,
                 holder: try item.fields.text("holder", bytes: LeaseCallLimits.nameBytes),
-                instance: try item.fields.text("instance", bytes: LeaseCallLimits.nameBytes),
+                instance: try item.instance(),
                 token: try item.fields.whole("token", in: 0...LeaseCallLimits.largestInteger, unit: "tokens").map {
                     FencingToken(UInt64($0))
                 }

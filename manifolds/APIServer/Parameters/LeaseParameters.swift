@@ -1,3 +1,4 @@
+import HoldfastAPIMessages
 import HoldfastJSON
 import HoldfastLeases
 import HoldfastRPC
@@ -104,10 +105,18 @@ struct LeaseItem: Sendable {
     func holder() throws(RPCFailure) -> Holder {
         Holder(
             try self.fields.holderName(),
-            instance: try self.fields.holderPart("instance"),
+            instance: try self.instance(),
             value: try self.fields.holderPart("value")
         )
     }
+
+    /// The instance as the cluster stores it, which is without its private part.
+    func instance() throws(RPCFailure) -> String? {
+        try self.fields.holderPart("instance").map(PrivateInstance.shownPart(of:))
+    }
+
+    /// Whether the item's instance needs a private part for a release, and does not have the right one.
+    var lacksPrivatePart: Bool { self.fields.raw("instance")?.string.map(PrivateInstance.permitsRelease) == false }
 
     /// Returns the condition that ends a call of `Wait` even though the lease is not free. With the field `holder`, the
     /// wait ends when that holder holds the lease. With `token`, the wait ends when the lease's fencing token, or the

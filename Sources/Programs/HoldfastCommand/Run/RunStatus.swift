@@ -1,6 +1,7 @@
 import Dispatch
 import FoundationEssentials
 import Glibc
+import HoldfastAPIMessages
 import HoldfastClient
 import HoldfastCommandLineSupport
 import HoldfastUtilities
@@ -61,8 +62,13 @@ struct RunStatus: Encodable {
         let isSpecial =
             path.hasPrefix("/dev/std") || path.hasPrefix("/dev/fd/") || path.hasPrefix("/proc/")
             || stat(path, &file) == 0 && file.st_mode & S_IFMT != S_IFREG
+        // Others may read the file, and the whole instance would let them release the lease.
+        var shown = self
+        for index in shown.leases.indices {
+            shown.leases[index].instance = PrivateInstance.shownPart(of: shown.leases[index].instance)
+        }
         do {
-            let line = try encoder.encode(self) + [UInt8(ascii: "\n")]
+            let line = try encoder.encode(shown) + [UInt8(ascii: "\n")]
             guard isSpecial else {
                 return try line.write(to: URL(filePath: path).resolvingSymlinksInPath(), options: .atomic)
             }
