@@ -5,6 +5,9 @@ import HoldfastRPC
 
 /// Identifies a lease by its name, its namespace and its model. A string literal such as `"db"` also creates a `Lease`,
 /// in the default namespace.
+///
+/// Like the cluster, and unlike `String`, this type compares names by their bytes. So two Unicode forms of a name
+/// identify two leases.
 public struct Lease: Hashable, Sendable, CustomStringConvertible, ExpressibleByStringInterpolation {
     /// The name. It must have 1 to 512 bytes.
     public var name: String
@@ -25,6 +28,13 @@ public struct Lease: Hashable, Sendable, CustomStringConvertible, ExpressibleByS
 
     /// The name of the lease, without its namespace and model.
     public var description: String { self.name }
+
+    /// Whether the names and the namespaces have the same bytes, and `model` is the same. Two values that name one
+    /// model in different ways are not equal.
+    public static func == (left: Lease, right: Lease) -> Bool {
+        left.name.utf8.elementsEqual(right.name.utf8) && left.namespace.utf8.elementsEqual(right.namespace.utf8)
+            && left.model == right.model
+    }
 
     /// Returns the lease as JSON, with additional members. Members that are `nil` are omitted.
     func json(_ members: KeyValuePairs<String, JSONValue?> = [:]) -> JSONObject {

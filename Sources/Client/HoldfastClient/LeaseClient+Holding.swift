@@ -165,12 +165,18 @@ extension LeaseClient {
 
     /// Returns the status of each lease. Call this before claiming the leases. Like `hold`, this method keeps trying
     /// during an outage, until `deadline`.
-    func check(_ leases: [Lease], until deadline: ContinuousClock.Instant?, onWait: (WaitReason) -> Void) async throws
+    func check(
+        _ leases: [Lease],
+        until deadline: ContinuousClock.Instant?,
+        attemptTimeout: Duration = LeaseClient.defaultTimeout,
+        onWait: (WaitReason) -> Void
+    ) async throws
         -> [LeaseStatus]
     {
         var isReported = false
         while true {
-            do { return try await self.check(leases.map { CheckRequest($0) }) } catch let error as LeaseClientError
+            do { return try await self.check(leases.map { CheckRequest($0) }, timeout: attemptTimeout) } catch let error
+                as LeaseClientError
                 where error.mayEndLater
             {
                 if let deadline, deadline <= .now { throw error }

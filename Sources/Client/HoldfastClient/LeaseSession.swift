@@ -24,12 +24,15 @@ public final class LeaseSession: Sendable {
     let own: HeldLease
     private let duration: Duration
     private let runner: SessionRunner
+    /// The values of `Lease.model` that are known to mean the session's model.
+    private let modelNames: Locked<Set<String?>>
 
     fileprivate init(_ client: LeaseClient, _ own: HeldLease, terms: HoldingTerms) {
         self.client = client
         self.own = own
         self.duration = terms.duration
         self.runner = SessionRunner(client, own, terms: terms)
+        self.modelNames = Locked([own.lease.model])
     }
 
     /// The leases that this session holds.
@@ -43,7 +46,7 @@ public final class LeaseSession: Sendable {
     /// `LeaseClient.withLease`.
     ///
     /// - Throws: the errors of `body` and of `hold`, or `LeaseClientError` with the code `leaseLost`. The code is
-    ///   `notValid` if the session already uses the lease.
+    ///   `notValid` if the session already uses the lease, or if the lease is in another model.
     public func withLease<Value: Sendable>(
         _ lease: Lease,
         waiting: Duration? = nil,
@@ -66,7 +69,7 @@ public final class LeaseSession: Sendable {
     /// `Contender` and `LeaseClient.hold` explain the parameters.
     ///
     /// - Throws: `LeaseClientError` or `CancellationError`, as for `LeaseClient.hold`. The code is `notValid` if the
-    ///   session already uses the lease, and `leaseLost` if the session has ended.
+    ///   session already uses the lease or the lease is in another model, and `leaseLost` if the session has ended.
     public func hold(
         _ lease: Lease,
         waiting: Duration? = nil,
@@ -84,9 +87,53 @@ public final class LeaseSession: Sendable {
             (request.priority, request.requestsHandover) = (priority, requestsHandover && waiting != .zero)
         }
         let claimant = SessionRunner.Claimant(request: request, onWait: onWait)
+        let deadline = waiting.map { ContinuousClock.now + $0 }
+        try await self.requireOwnModel(of: [lease], until: deadline, onWait: onWait)
         try Task.checkCancellation()
-        await self.runner.claim([claimant], waiting: waiting, inUse: .notValid)
+        await self.runner.claim([claimant], waiting: deadline?.timeLeft, inUse: .notValid)
         return try await self.results(of: [claimant], ignoring: [])[0]
+    }
+
+    /// Throws unless all leases are in the session's model.
+    ///
+    /// Only the cluster knows whether a name, a UUID and `nil` mean the same model. They do if each of them leads to
+    /// the session's own lease. The answer stays true, because a model with a held lease cannot be removed.
+    private func requireOwnModel(
+        of leases: [Lease],
+        until deadline: ContinuousClock.Instant?,
+        attemptTimeout: Duration = LeaseClient.defaultTimeout,
+        onWait: (WaitReason) -> Void = { _ in }
+    ) async throws {
+        var known = self.modelNames.withLock { $0 }
+        for lease in leases where !known.contains(lease.model) {
+            guard self.own.status.endReason == nil else {
+                throw LeaseClientError(.leaseLost, "the session has ended")
+            }
+            var renamed = self.own.lease
+            renamed.model = lease.model
+            let statuses: [LeaseStatus]
+            do {
+                statuses = try await self.client.check(
+                    [renamed, self.own.lease],
+                    until: deadline,
+                    attemptTimeout: attemptTimeout,
+                    onWait: onWait
+                )
+            } catch let error as LeaseClientError where error.mayEndLater {
+                throw WaitReason.unavailable(error.message).error(for: lease)
+            }
+            guard statuses[1].token == self.own.token else {
+                throw LeaseClientError(.leaseLost, "the session has ended")
+            }
+            guard statuses[0].token == self.own.token else {
+                throw LeaseClientError(
+                    .notValid,
+                    "the lease \(lease) is not in the session's model: open a session with the lease's model"
+                )
+            }
+            known.insert(lease.model)
+            self.modelNames.withLock { _ = $0.insert(lease.model) }
+        }
     }
 
     /// Waits until each claim has ended, and returns the granted leases. After a cancellation, or an error whose code
@@ -127,13 +174,21 @@ public final class LeaseSession: Sendable {
     /// lease or the session is lost.
     ///
     /// - Throws: `LeaseClientError`, or `CancellationError`. The leases that this call has claimed are then revoked.
-    ///   The code is `timedOut` if the cluster has decided none of the claims.
+    ///   The code is `timedOut` if the cluster has decided none of the claims, and `notValid` if a lease is in another
+    ///   model.
     public func claim(_ leases: [Lease], timeout: Duration = LeaseClient.defaultTimeout) async throws -> [HeldLease] {
         try Task.checkCancellation()
         let deadline = ContinuousClock.now + timeout
+        try await self.requireOwnModel(
+            of: leases,
+            until: deadline,
+            attemptTimeout: min(timeout, LeaseClient.defaultTimeout)
+        )
         let held = self.runner.held.withLock { $0 }
-        let known = leases.compactMap { held[$0] }
-        let claimants = leases.filter { held[$0] == nil }.map { SessionRunner.Claimant(request: self.request(for: $0)) }
+        let known = leases.compactMap { held[self.runner.key(of: $0)] }
+        let claimants = leases.filter { held[self.runner.key(of: $0)] == nil }.map {
+            SessionRunner.Claimant(request: self.request(for: $0))
+        }
         // Pass the claims to the runner in groups, so that the client's thread can extend leases between two groups.
         let size = SessionRunner.Holding.mostInFlight
         for start in stride(from: 0, to: claimants.count, by: size) {
@@ -191,7 +246,7 @@ extension LeaseClient {
     ///   - holder: the name under which the leases are held.
     ///   - duration: how long the leases are held if this client stops without ending the session. From 2 s to 24 h.
     ///   - model: the model of the session and of all its leases, or `nil` for the model in the client's configuration.
-    ///     Each lease in the session must name this same model.
+    ///     Each lease in the session must be in this same model.
     ///   - body: claims and uses the leases.
     /// - Throws: the error of `body`, `LeaseClientError` or `CancellationError`. The code is `leaseLost` if the session
     ///   was lost.

@@ -5,6 +5,8 @@ import NIOCore
 /// Runs a `SessionHolding`, the state machine that claims and releases the leases of one session. The runner sends the
 /// state machine's requests, sets its timer, and updates each `HeldLease`.
 ///
+/// A program can name the session's model in several ways. So the runner stores each lease under its `key(of:)`.
+///
 /// The actor runs on the client's event loop. Requests that become due at the same time are sent together.
 actor SessionRunner {
     typealias Holding = SessionHolding<Lease>
@@ -55,6 +57,11 @@ actor SessionRunner {
         self.client.loop.eventLoop.execute { self.assumeIsolated(body) }
     }
 
+    /// Returns a lease of the session's model, with that model named as in the session's own lease.
+    nonisolated func key(of lease: Lease) -> Lease {
+        Lease(lease.name, namespace: lease.namespace, model: self.own.lease.model)
+    }
+
     // MARK: Calls of the program
 
     /// Begins a claim for each caller in `claimants`. If the session already holds or is claiming the requested lease,
@@ -66,7 +73,7 @@ actor SessionRunner {
         inUse: LeaseClientError.Code
     ) {
         for claimant in claimants {
-            let lease = claimant.request.lease
+            let lease = self.key(of: claimant.request.lease)
             if let reason = self.endReason {
                 claimant.result.complete(.failure(LeaseClientError(.leaseLost, reason)))
             } else if self.claimants[lease] != nil || self.held.withLock({ $0[lease] }) != nil {
@@ -88,9 +95,11 @@ actor SessionRunner {
 
     /// Cancels the claims of these claimants, except those that already have a result.
     func cancel(_ claimants: [Claimant]) {
-        for claimant in claimants where self.claimants[claimant.request.lease]?.result === claimant.result {
-            self.endClaim(of: claimant.request.lease, with: .failure(CancellationError()))
-            self.handle(.release(claimant.request.lease))
+        for claimant in claimants {
+            let lease = self.key(of: claimant.request.lease)
+            guard self.claimants[lease]?.result === claimant.result else { continue }
+            self.endClaim(of: lease, with: .failure(CancellationError()))
+            self.handle(.release(lease))
         }
     }
 
@@ -98,10 +107,12 @@ actor SessionRunner {
     func release(_ leases: [HeldLease], within limit: Duration) async -> Bool {
         // Release a lease only if the session still stores the same `HeldLease` object for it. The session may have
         // lost the lease and claimed it again for another part of the program, which must keep it.
-        for held in leases where self.held.withLock({ $0[held.lease] }) === held {
-            self.held.withLock { $0[held.lease] = nil }
-            self.releases[held.lease] = []
-            self.handle(.release(held.lease))
+        for held in leases {
+            let lease = self.key(of: held.lease)
+            guard self.held.withLock({ $0[lease] }) === held else { continue }
+            self.held.withLock { $0[lease] = nil }
+            self.releases[lease] = []
+            self.handle(.release(lease))
         }
         return await self.untilFreed(leases.map(\.lease), within: limit)
     }
@@ -109,7 +120,7 @@ actor SessionRunner {
     /// Waits for the revokes of these leases, even in a cancelled task. Returns false if `limit` has passed first.
     @discardableResult
     func untilFreed(_ leases: [Lease], within limit: Duration) async -> Bool {
-        let results = leases.filter { self.releases[$0] != nil }.map { lease in
+        let results = leases.map { self.key(of: $0) }.filter { self.releases[$0] != nil }.map { lease in
             let result = FirstResult<Bool>()
             self.releases[lease]?.append(result)
             return result

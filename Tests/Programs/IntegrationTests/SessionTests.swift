@@ -66,6 +66,46 @@ import Testing
         }
     }
 
+    @Test("a session knows a lease under each name of its model, and refuses another model")
+    func models() async throws {
+        try await TestCluster.withClient(size: 1) { client, cluster in
+            try await cluster.succeed("model", "add", "other")
+            try await client.withSession(for: .seconds(3_600)) { session in
+                let held = try await session.hold("db")
+                let listed = try #require(await client.list(ListQuery(namespace: "lease")).leases.first).lease
+                let named = Lease("db", model: "controller")
+                for lease in [listed, named, Lease("db", model: "other"), Lease("db", model: "missing")] {
+                    let error = await #expect(throws: LeaseClientError.self) { try await session.hold(lease) }
+                    #expect(error?.code == .notValid, "\(lease.model ?? "")")
+                }
+                #expect(try await session.claim([listed], timeout: .seconds(60)).first === held)
+                await held.release()
+
+                let again = try await session.hold(named)
+                #expect(again.lease == named && again.token > held.token)
+                await #expect(throws: LeaseClientError.self) { try await session.hold("db") }
+                await again.release()
+                try await eventually { try await client.check("db").holder == nil }
+            }
+        }
+    }
+
+    @Test("two Unicode forms of a name are two leases in a session, as they are in the cluster")
+    func unicodeForms() async throws {
+        try await TestCluster.withClient(size: 1) { client, _ in
+            try await client.withSession(for: .seconds(3_600)) { session in
+                let leases: [Lease] = [
+                    "\u{E9}", "e\u{301}", Lease("a", namespace: "\u{E9}"), Lease("a", namespace: "e\u{301}"),
+                ]
+                for lease in leases {
+                    let held = try await session.claim([lease], timeout: .seconds(60))
+                    #expect(try await client.check(lease).token == held.first?.token)
+                }
+                #expect(session.held.count == 4)
+            }
+        }
+    }
+
     @Test("a lease in a session names the failed log-in if it is lost because the account token has ended")
     func lossAfterRotation() async throws {
         try await Shell.with { shell in
