@@ -17,8 +17,10 @@ import Testing
     /// Proves the secret.
     private let withSecret: NIOSSLContext
 
-    init() async throws {
-        self.cluster = try TestCluster(size: 1)
+    init() async throws { try await self.init(TestCluster(size: 1)) }
+
+    private init(_ cluster: TestCluster) async throws {
+        self.cluster = cluster
         try await self.cluster.leader()
         self.files = IdentityFiles(directory: "\(self.cluster.dataDirectory(1))/identity")
         let caller = ClusterController(id: 1, address: "caller:1")
@@ -67,6 +69,32 @@ import Testing
                 try await self.connect(to: address, with: NIOSSLContext(configuration: foreign))
             }
         }
+    }
+
+    @Test("a member that still answers the leader is not replaced, even if its address leads to an empty controller")
+    static func answeringMember() async throws {
+        let cluster = try TestCluster(start: false)
+        for id: UInt64 in [1, 2] { try cluster.start(id) }
+        let tests = try await JoiningTests(cluster)
+
+        // Controller 3 keeps its address for other controllers, but leaves the one for clients to an empty controller.
+        let (member, elsewhere) = (cluster.controllers[2], "127.0.0.1:\(try reservePort())")
+        cluster.controllers[2] = ClusterController(id: 3, address: elsewhere, peerAddress: member.peerAddress)
+        try cluster.configure(3, ["listen": elsewhere])
+        try cluster.start(3)
+        let addresses = "\(member.address),127.0.0.1:\(try reservePort())"
+        let empty = ClusterController(id: 4, addresses: addresses[...])
+        try await cluster.startEmpty(4, at: empty, secretOf: 1, settings: ["controllers": [addresses]])
+        try await cluster.waitForLog(of: 4, "never founds")
+
+        let request: JSONValue = [
+            "cluster": .string(try tests.files.readDescription().clusterID),
+            "controller": try JSONValue(encoding: empty), "replacedID": 3,
+            "process": try #require(await tests.call("Describe", at: empty)["process"]),
+        ]
+        let leader = cluster.controllers[Int(try await cluster.leader(except: [4])) - 1]
+        let error = await #expect(throws: RPCFailure.self) { try await tests.call("Admit", request, at: leader) }
+        #expect(error?.message.contains("controller 3 still answers") == true, "\(error?.message ?? "")")
     }
 
     @Test("a bad request to join is refused for its own reason, and changes no member")
