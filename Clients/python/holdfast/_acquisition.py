@@ -10,6 +10,13 @@ from ._sender import Sender
 from ._threads import Flag, Outcome
 
 
+def nesting_error(claim: Claim) -> RuntimeError:
+    return RuntimeError(
+        f"this call would wait forever, because a `with` block around it holds the lease {claim.slots[0]}: "
+        "use the `Lease` of that block"
+    )
+
+
 class Acquisition:
     """One use of a lock: gets one of its slots, and releases it. Only the background thread changes this object."""
 
@@ -21,6 +28,11 @@ class Acquisition:
         self.thread = threading.get_ident()
         self.task: asyncio.Task[object] | None = None
         self.is_in_block = self.is_released = False
+        # The task that runs the code inside the block.
+        self.block_task: asyncio.Task[object] | None = None
+        # The instances of the blocks around the caller, if it waits without a limit. They never give up their leases.
+        self.enclosing_instances: set[str] = set()
+        self._enclosed_slots: set[str] = set()
         # A client without references would be closed.
         self._client, self._sender = client, sender
         self._runners: list[Runner] = []
@@ -31,6 +43,11 @@ class Acquisition:
     def release_timeout(self) -> float:
         """How long the program waits for the release. The client then keeps trying in the background."""
         return min(max(self._winner.holding.safe_until - now(), 1), 5) if self._winner else 1
+
+    @property
+    def instance(self) -> str:
+        """The instance that others see while the lease is held."""
+        return str(self._winner.identity["instance"]) if self._winner else ""
 
     def start(self) -> None:
         # First try one slot at a time. Otherwise, this call would briefly hold several, and others would find none.
@@ -70,8 +87,16 @@ class Acquisition:
             log(logging.WARNING, "could not %s the lease %s; it may stay held until it expires", action, runner.name)
 
     def _run(self, name: str, waiting: float) -> None:
-        self._runners.append(Runner(self._sender, name, self.claim, waiting, self._answered, self._check_end))
-        self._runners[-1].handle("timer")
+        runner = Runner(self._sender, name, self.claim, waiting, self._answered, self._check_end, self._found_holder)
+        self._runners.append(runner)
+        runner.handle("timer")
+
+    def _found_holder(self, slot: str, instance: str | None) -> None:
+        """Only the cluster knows whether two clients mean the same lease, so its answers reveal a nested block."""
+        if instance in self.enclosing_instances:
+            self._enclosed_slots.add(slot)
+            if len(self._enclosed_slots) == len(self.claim.slots):
+                self.acquired.resolve(nesting_error(self.claim))
 
     def _answered(self, runner: Runner, result: Lease | HoldfastError) -> None:
         if self.acquired.is_set():

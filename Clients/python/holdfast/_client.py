@@ -90,6 +90,7 @@ class Client(BaseClient):
 
         The block must stop by itself if the lease is lost; see `Lease`. It then ends with `LeaseLostError`.
         After `timeout`, the block does not run, and the error is `LeaseHeldError` or `UnavailableError`.
+        Without `timeout`, a block inside another one for the same lease raises `RuntimeError`.
         """
         return Lock(lambda: self._state, Claim(name, options))
 
@@ -167,9 +168,9 @@ class AsyncClient(BaseClient):
         while True:
             lease = None
             try:
-                async with self.lease(name, **options) as lease:
+                async with (lock := self.lease(name, **options)) as lease:
                     # In its own task, `lead` cannot change this task's count of cancellations.
-                    return await asyncio.ensure_future(lead(lease))
+                    return await lock._run_in_block(lead(lease))
             except Exception as error:
                 if (task := asyncio.current_task()) and task.cancelling() > earlier_cancellations:
                     raise

@@ -2,17 +2,19 @@ import asyncio
 import contextlib
 import os
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field
+from math import inf
 from types import TracebackType
 
-from ._acquisition import Acquisition
+from ._acquisition import Acquisition, nesting_error
 from ._background import now
 from ._errors import LeaseHeldError
 from ._lease import Lease
+from ._nesting import enclosing_blocks, enter_block
 from ._runner import Claim, checked_timeout
 from ._state import ClientState
-from ._threads import Flag, call_on, can_wait, require_waiting
+from ._threads import Flag, T, call_on, can_wait, require_waiting
 
 
 @dataclass(eq=False)
@@ -50,9 +52,14 @@ class BaseLock:
             return 0
         return self._claim.timeout if timeout is None or timeout == -1 else checked_timeout(timeout)
 
-    def _new_user(self, timeout: float) -> User:
+    def _new_user(self, timeout: float, task: asyncio.Task[object] | None = None) -> User:
         require_waiting()
-        return User(Acquisition(self._claim, self._state().sender, timeout, client=self._state))
+        enclosing = enclosing_blocks(task) if timeout == inf else []
+        if (holder := self._holders.get(os.getpid())) and holder.acquisition in enclosing:
+            raise nesting_error(self._claim)
+        acquisition = Acquisition(self._claim, self._state().sender, timeout, client=self._state)
+        acquisition.task, acquisition.enclosing_instances = task, {block.instance for block in enclosing}
+        return User(acquisition)
 
     def _enqueue(self, user: User) -> None:
         self._queues.setdefault(os.getpid(), []).append(user)
@@ -75,6 +82,8 @@ class BaseLock:
         lease = user.acquisition.acquired.get()
         lease.check()
         user.acquisition.is_in_block = is_block
+        if is_block:
+            enter_block(user.acquisition)
         self._holders[os.getpid()] = user
         return lease
 
@@ -195,9 +204,15 @@ class AsyncLock(BaseLock):
             if not error:
                 self._report_loss(user)
 
+    async def _run_in_block(self, work: Awaitable[T]) -> T:
+        """Runs `work` in a task of its own, which counts as being inside the current block."""
+        future = asyncio.ensure_future(work)
+        if isinstance(future, asyncio.Task) and (user := self._holder()):
+            user.acquisition.block_task = future
+        return await future
+
     async def _acquire(self, timeout: float, is_block: bool = False) -> Lease:
-        user = self._new_user(timeout)
-        user.acquisition.task = asyncio.current_task()
+        user = self._new_user(timeout, asyncio.current_task())
         try:
             self._enqueue(user)
             await user.turn.wait_async(user.acquisition.deadline - now())

@@ -78,6 +78,7 @@ class Runner:
         waiting: float,
         on_result: Callable[[Runner, Lease | HoldfastError], None],
         on_end: Callable[[], None],
+        on_held: Callable[[str, str | None], None] = lambda name, instance: None,
     ) -> None:
         self.sender, self.controllers, self.name, self.claim = sender, sender.controllers, name, claim
         self.key: JSON = {"lease": name, "namespace": claim.namespace}
@@ -88,6 +89,7 @@ class Runner:
         self.holding = Holding(claim.terms, waiting, now(), random.random)
         self.lease: Lease | None = None
         self._on_result, self._on_end, self._has_result = on_result, on_end, False
+        self._on_held = on_held
         self._wait_reason: HoldfastError = UnavailableError("no controller has answered")
         self._timer: asyncio.TimerHandle | None = None
         self._deadline = inf
@@ -271,6 +273,7 @@ class Runner:
             case "never", "revoking":
                 return Answer(attempt, "revoking")
             case "held", _:
+                self._on_held(self.name, result.get("instance"))
                 self._report(LeaseHeldError(f"the lease {self.name} is held by {result['holder']}"))
                 return Answer(attempt, "held", result["token"], is_pinned=result.get("pinned", False))
         self._report(

@@ -1,5 +1,6 @@
 import asyncio
 import contextlib
+import contextvars
 import gc
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -15,6 +16,10 @@ from holdfast._runner import Claim, Runner
 from holdfast._sender import Sender
 
 
+def has_candidate(cluster, name):
+    return "1 waiting" in cluster.admin("lease", "check", name)
+
+
 def test_a_lock_can_be_used_again_and_released_by_another_thread(client, name):
     lock = client.lease(name)
     with lock as first:
@@ -26,6 +31,62 @@ def test_a_lock_can_be_used_again_and_released_by_another_thread(client, name):
     assert client.status(name).holder is None
     with pytest.raises(RuntimeError):
         lock.release()
+
+
+def test_a_block_inside_another_for_the_same_lease_raises_an_error(cluster, client, name):
+    lock = client.lease(name)
+    with holdfast.Client(cluster.file_with({"model": "controller"})) as other, lock as outer:
+        for inner in [lock, client.lease(name, namespace="lease"), other.lease(name)]:
+            with pytest.raises(RuntimeError, match="would wait forever"), inner:
+                pass
+        with pytest.raises(RuntimeError, match="would wait forever"):
+            client.elect(name, print)
+        with pytest.raises(holdfast.LeaseHeldError), client.lease(name, timeout=0):
+            pass
+        with client.lease(name, namespace="other"):
+            assert outer.is_safe
+        wait_for("the withdrawals", lambda: "waiting" not in cluster.admin("lease", "check", name))
+    with lock as later:
+        assert later.token > outer.token
+
+
+def test_nested_blocks_can_use_each_slot_once(client, name):
+    with client.lease(name, slots=2) as first, client.lease(name, slots=2) as second:
+        assert first.name != second.name
+        with pytest.raises(RuntimeError, match="would wait forever"), client.lease(name, slots=2):
+            pass
+
+
+def test_a_task_cannot_nest_blocks_but_a_task_that_it_starts_waits_for_its_turn(cluster, client, name):
+    async def run():
+        async def use(_=None):
+            async with own.lease(name) as lease:
+                return lease.token
+
+        async with holdfast.AsyncClient() as own:
+            with pytest.raises(RuntimeError, match="would wait forever"):
+                await own.elect(name, use)
+            async with own.lease(name) as outer:
+                with pytest.raises(RuntimeError, match="would wait forever"):
+                    await use()
+                with pytest.raises(RuntimeError, match="would wait forever"), client.lease(name):
+                    pass
+                later = asyncio.create_task(use())
+                await asyncio.to_thread(wait_for, "a candidate", lambda: later.done() or has_candidate(cluster, name))
+            assert await later > outer.token
+
+    asyncio.run(run())
+
+
+def test_a_thread_of_a_pool_waits_for_a_block_that_other_work_has_left_open(cluster, client, name):
+    first, second = client.lease(name), client.lease(name)
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(contextvars.copy_context().run, first.__enter__).result()
+        waiting = pool.submit(contextvars.copy_context().run, second.acquire)
+        wait_for("a candidate", lambda: waiting.done() or has_candidate(cluster, name))
+        first.__exit__(None)
+        assert waiting.result()
+    second.release()
 
 
 def test_a_late_release_of_a_shared_lock_does_not_affect_its_next_user(cluster, client, name):
@@ -74,7 +135,7 @@ def test_a_generator_that_is_collected_on_the_clients_thread_tells_its_holder(cl
     generators, told = [generate()], threading.Event()
     next(generators[0]).on_lost(told.set)
     client._state._loop.call_soon_threadsafe(generators.clear)
-    with client.lease(name):
+    with client.lease(name, timeout=600):
         assert told.wait()
 
 
