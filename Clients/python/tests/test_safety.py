@@ -35,6 +35,13 @@ def test_work_is_cancelled_within_the_safe_time_if_the_network_hangs(network, na
         asyncio.run(run())
 
 
+@pytest.mark.parametrize(("remaining", "is_safe"), [(8.01, True), (8, False)])
+def test_the_work_gets_the_whole_grace_period(monkeypatch, remaining, is_safe):
+    monkeypatch.setattr("holdfast._lease.now", lambda: 100 - remaining)
+    lease = holdfast.Lease("db", "app", token=1, safe_until=100, grace=8)
+    assert lease.is_safe == is_safe and lease.lost.is_set() != is_safe
+
+
 def test_a_late_release_does_not_end_the_tenure_of_a_successor_with_the_same_name(client, network, name):
     late = holdfast.Client(network.file)
     with late.lease(name, duration=3, holder="app"):
