@@ -173,12 +173,11 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
                 Terminal.write(settings.table.map { "\($0.key) = \($0.value) (\($0.source))\n" }.joined())
             }
             try control.plugins?.requireAll()
-            let required = await control.engine.report().manifolds.flatMap(\.inputs).filter {
-                $0.kind.isRequiredAtStart
-            }
-            .map(\.name)
+            let manifolds = await control.engine.report().manifolds
+            let required = manifolds.flatMap(\.inputs).filter(\.kind.isRequiredAtStart).map(\.name)
+            let installed = manifolds.filter { $0.state != .unknown }.map(\.name)
             // A missing worker causes only a warning, because another worker can still install it later.
-            for name in Set(required + essentialWorkers).sorted()
+            for name in Set(required + essentialWorkers).subtracting(installed).sorted()
             where (try? await control.engine.why(name).state) ?? .unknown == .unknown {
                 Terminal.printError("warning: no manifold of the graph provides \(name)")
             }
