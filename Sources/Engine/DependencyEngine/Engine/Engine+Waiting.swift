@@ -129,9 +129,8 @@ extension EngineRunner {
     func wakeWaiters(after actions: [MachineAction]) {
         guard !self.waiters.isEmpty else { return }
         if self.machine.isSettled { for id in exchange(&self.settleWaits, with: []) { self.endWait(id) } }
-        for (id, outcome) in self.readyWaits.update(after: actions, in: self.machine) {
-            self.endWait(id, with: outcome)
-        }
+        let ended = self.readyWaits.isEmpty ? [] : self.readyWaits.update(after: actions, in: self.machine)
+        for (id, outcome) in ended { self.endWait(id, with: outcome) }
         self.wakeCheckedWaiters(after: actions)
         for case .event(let event) in actions where event.kind == .engine {
             for (id, waiter) in self.waiters where self.isTooLate(for: waiter.condition) {

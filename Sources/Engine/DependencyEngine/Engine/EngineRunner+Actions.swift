@@ -96,7 +96,7 @@ extension EngineRunner {
             if input.isHandle {
                 content = .deferred(self.cell(of: input.provider))
             } else if input.isInUse, let output = self.slots[input.provider].output {
-                let group = self.machine.groupName(input)
+                let group = input.group == nil ? nil : self.machine.groupName(input)
                 content = group.map { .member(output, group: $0) } ?? .value(output)
             } else {
                 continue

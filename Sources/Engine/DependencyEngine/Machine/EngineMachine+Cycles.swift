@@ -10,7 +10,8 @@ extension EngineMachine {
         without leaving: Set<ManifoldID>
     ) throws(EngineError) {
         // A cycle can lead through an installed manifold only if such a manifold needs a new one.
-        let searchesInstalled = manifolds.contains { self.isNeededByInstalled($0, without: leaving) }
+        let searchesInstalled =
+            !self.nodes.isEmpty && manifolds.contains { self.isNeededByInstalled($0, without: leaving) }
         var newMembers: [String: [Int]] = [:]
         for (index, manifold) in manifolds.enumerated() {
             for edge in manifold.groups { newMembers[edge.group, default: []].append(index) }

@@ -12,12 +12,13 @@ struct Borrower: Sendable {
 extension EngineMachine {
     /// Whether a new worker can borrow: it has the input `.engine`, or receives a value that may contain the engine.
     func canBorrow(_ id: ManifoldID) -> Bool {
-        self.nodes[id].manifold?.needsEngine == true
-            || self.nodes[id].inputs.contains {
-                let provider = $0.provider
-                let hasEngine = self.nodes[provider].canBorrow || self.nodes[provider].manifold?.needsEngine == true
-                return hasEngine && self.nodes[provider].providesValue
+        if self.nodes[id].manifold?.needsEngine == true { return true }
+        for input in self.nodes[id].inputs where self.nodes[input.provider].providesValue {
+            if self.nodes[input.provider].canBorrow || self.nodes[input.provider].manifold?.needsEngine == true {
+                return true
             }
+        }
+        return false
     }
 
     /// Whether a loan can begin now. A stopping worker lends its value only to the callers that a stop waits for, so

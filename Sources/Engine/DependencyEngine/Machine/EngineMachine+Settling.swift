@@ -110,7 +110,7 @@ extension EngineMachine {
         guard self.nodes[id].isRunning else { return self.startIfPossible(id) }
         if self.nodes[id].isRestartPostponed { return self.settleWindowEnded(id) }
         guard self.nodes[id].waitsForMembers else { return }
-        if let index = self.findInput(of: id, where: { self.isAwaitedMember($0, of: id) }) {
+        if let index = self.findInput(of: id, where: { $0.isAwaitedMember($1, of: id) }) {
             self.nodes[id].delayingInput = index
         } else {
             self.settleWindowEnded(id)

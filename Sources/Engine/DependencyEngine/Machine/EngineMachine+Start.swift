@@ -11,29 +11,34 @@ extension EngineMachine {
         guard self.state == .running, self.nodes[id].mayStart else { return }
         let isSettling = self.nodes[id].settleTimer != nil
         if isSettling, self.mustFinishSettleWindow(id) { return }
-        if let index = self.findInput(
-            of: id,
-            where: { self.isMissing($0) || isSettling && self.isExpected($0, by: id) }
-        ) {
+        if let index = self.delayingInput(of: id, includingExpected: isSettling) {
             self.nodes[id].delayingInput = index
             return
         }
         guard !self.repeatedJobs.isDelayed(id) else { return }
-        let shouldSettle =
-            self.mustFinishSettleWindow(id) || self.nodes[id].inputs.contains { self.isExpected($0, by: id) }
+        let shouldSettle = self.mustFinishSettleWindow(id) || self.delayingInput(of: id, includingExpected: true) != nil
         if shouldSettle, !hasSettled { self.beginSettling(id) } else { self.start(id) }
     }
 
     /// Returns the index of an input for which `matches` is true. The search begins at the input that last delayed the
     /// start, and wraps around. If it always began at index 0, a manifold with many inputs would check all of them
     /// whenever one input becomes ready.
-    func findInput(of id: ManifoldID, where matches: (MachineNode.Input) -> Bool) -> Int? {
+    ///
+    /// `matches` receives the machine, because a closure that captured it would copy all its properties at each call.
+    func findInput(of id: ManifoldID, where matches: (borrowing EngineMachine, MachineNode.Input) -> Bool) -> Int? {
         let (inputs, first) = (self.nodes[id].inputs, self.nodes[id].delayingInput)
-        return inputs.indices.lazy.map { ($0 + first) % inputs.count }.first { matches(inputs[$0]) }
+        for offset in inputs.indices where matches(self, inputs[(offset + first) % inputs.count]) {
+            return (offset + first) % inputs.count
+        }
+        return nil
+    }
+
+    private func delayingInput(of id: ManifoldID, includingExpected: Bool) -> Int? {
+        self.findInput(of: id) { $0.isMissing($1) || includingExpected && $0.isExpected($1, by: id) }
     }
 
     func hasRequiredInputs(_ id: ManifoldID) -> Bool {
-        self.findInput(of: id, where: self.isMissing) == nil && !self.repeatedJobs.isDelayed(id)
+        self.delayingInput(of: id, includingExpected: false) == nil && !self.repeatedJobs.isDelayed(id)
     }
 
     private func isMissing(_ input: MachineNode.Input) -> Bool {

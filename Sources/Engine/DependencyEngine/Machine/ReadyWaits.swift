@@ -13,6 +13,8 @@ struct ReadyWaits {
     private var waits: [UInt64: (names: [String], missing: Set<String>)] = [:]
     private var waitsByName: [String: Set<UInt64>] = [:]
 
+    var isEmpty: Bool { self.waits.isEmpty }
+
     /// Begins a wait until all these manifolds are ready at the same time. Returns the outcome instead if it is already
     /// known.
     mutating func add(_ wait: UInt64, for names: [String], in machine: EngineMachine) -> Outcome? {
