@@ -144,7 +144,7 @@ public final class HeldLease: Sendable {
         return true
     }
 
-    /// Releases the lease, even if it belongs to an engine.
+    /// Revokes the lease at once. Unlike `release()`, this does not leave the revoke to an engine.
     @discardableResult
     func releaseNow() async -> Bool {
         // Wait for the revoke only as long as the lease would last anyway, but for at least 1 s and at most

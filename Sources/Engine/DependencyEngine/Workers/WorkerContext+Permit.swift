@@ -11,7 +11,7 @@ extension WorkerContext {
         let coverage = Coverage(permit, holder: self)
         self.stop.state.state.withLock { $0.ownCoverage = coverage }
         self.send(.holdsPermit)
-        // This is no child task: it must go on if the holder is cancelled, or ends before its abandoned users.
+        // Do not use a child task. This one must continue if the holder is cancelled, or ends before abandoned work.
         let watch = Task(executorPreference: WorkerThreads.shared) { try await self.stopWorkers(atEndOf: coverage) }
         var errorInStop: (any Error)?
         do { try await Permits.$current.withValue(.current.adding(own: coverage)) { try await body() } } catch {
