@@ -154,6 +154,9 @@ import Testing
         }
         try await withEngine([holder]) { engine in
             await self.journal.wait(for: "probing")
+            // The order below can also be right by chance, so check that the lease knows the probe.
+            let coverage = await engine.runner.slots.first?.handle?.tasks.state.withLock { $0.ownCoverage }
+            #expect(coverage?.users.map(\.title) == ["the probe of leader"])
             try await engine.park("leader")
             try await until(engine) { $0["leader"]?.state == .stopping }
             self.gate.open()
