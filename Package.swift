@@ -295,7 +295,10 @@ let package = Package(
         // Core: no I/O, clock, task, lock or logger
         library("Sources/Core/Leases", ["HoldfastFormats", deque, heap]),
         library("Sources/Core/Holding", [deque]),
-        library("Sources/Core/FlowControl", ["HoldfastConsensus", "HoldfastFairness", "HoldfastLeases", heap]),
+        library(
+            "Sources/Core/FlowControl",
+            ["HoldfastConsensus", "HoldfastFairness", "HoldfastFormats", "HoldfastLeases", heap]
+        ),
         library("Sources/Core/Consensus", ["HoldfastFormats", deque, raft], linking: forRaft),
 
         // Client
@@ -371,8 +374,8 @@ let package = Package(
         manifold(
             "Raft",
             [
-                "HoldfastClusterIdentity", "HoldfastFlowControl", "HoldfastLeases", "HoldfastLogStore",
-                "HoldfastPeerLink", nioCore, nioPosix,
+                "HoldfastClusterIdentity", "HoldfastFlowControl", "HoldfastFormats", "HoldfastLeases",
+                "HoldfastLogStore", "HoldfastPeerLink", nioCore, nioPosix,
             ]
         ),
         manifold("LeaderFlag"),
@@ -399,8 +402,8 @@ let package = Package(
             "APIServer",
             [
                 "HoldfastAPIMessages", "HoldfastClusterIdentity", "HoldfastDashboard", "HoldfastFairness",
-                "HoldfastLeases", "HoldfastPeerLink", "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer", deque,
-                nioCore, nioHTTP1, nioPosix, nioSSL,
+                "HoldfastFormats", "HoldfastLeases", "HoldfastPeerLink", "HoldfastJSON", "HoldfastRPC",
+                "HoldfastRPCServer", deque, nioCore, nioHTTP1, nioPosix, nioSSL,
             ]
         ),
 

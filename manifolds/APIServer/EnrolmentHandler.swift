@@ -1,6 +1,8 @@
 import DependencyEngine
 package import HoldfastClusterIdentity
+import HoldfastFormats
 package import HoldfastJSON
+import HoldfastLeases
 package import HoldfastRPC
 package import HoldfastRPCServer
 import HoldfastResources
@@ -20,11 +22,13 @@ package struct EnrolmentHandler: RPCHandler {
     init(_ services: APIServices, canFoundAlone: @escaping @Sendable () -> Bool) {
         self.init {
             let (identity, raft) = (services.identity, services.raft.current?.status)
-            return Enrolment.Answer(
+            var answer = Enrolment.Answer(
                 address: identity.address,
                 state: .member(cluster: identity.clusterID, leadingTerm: raft?.role == .leader ? raft?.term : nil),
                 controllers: identity.controllers
             )
+            if let formats = services.raft.current?.read({ $0.formats }) { answer.protocols = formats.peerProtocols }
+            return answer
         }
         self.admit = { request in
             guard try await !NIOThreadPool.singleton.runIfActive(canFoundAlone) else {

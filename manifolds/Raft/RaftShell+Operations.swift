@@ -1,6 +1,7 @@
 import FoundationEssentials
 import HoldfastConsensus
 import HoldfastFlowControl
+import HoldfastFormats
 import HoldfastLeases
 import HoldfastResources
 import HoldfastUtilities
@@ -23,6 +24,7 @@ extension RaftShell {
     func tickClock() {
         self.reportLag()
         self.proposeNextBatch()
+        self.chooseFormats()
         if !self.isClosed, let proposal = self.proposer.tick(now: .sinceBoot(), date: Self.date) {
             self.propose(proposal)
         }
@@ -44,8 +46,21 @@ extension RaftShell {
             return
         }
         self.proposalTimer.take()?.cancel()
+        self.chooseFormats()
         let batch = queue.nextBatch(limit: limits.operations, byteLimit: limits.bytes, now: now)
         if let proposal = self.proposer.propose(batch, now: now, date: Self.date) { self.propose(proposal) }
+    }
+
+    private func chooseFormats() {
+        guard self.proposer.formats < .newest, self.proposer.clock != nil else { return }
+        let (inUse, previous) = (self.node.machine.replica.read { $0.formats }, self.proposer.formats)
+        let own = self.node.server.id
+        let readable = self.node.configuration.servers.map { $0.id == own ? .newest : self.parts.formats($0.id) }
+        self.proposer.chooseFormats(inUse: inUse, readable: readable)
+        guard self.proposer.formats > max(inUse, previous) else { return }
+        self.parts.logger.notice(
+            "all controllers are upgraded, so the cluster switches to the new formats: older releases cannot run in it any more"
+        )
     }
 
     /// The wall clock, in milliseconds since 1970.

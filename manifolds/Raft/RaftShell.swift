@@ -1,6 +1,7 @@
 import HoldfastClusterIdentity
 import HoldfastConsensus
 import HoldfastFlowControl
+import HoldfastFormats
 import HoldfastLeases
 import HoldfastResources
 import HoldfastUtilities
@@ -49,6 +50,8 @@ final class RaftShell {
         var starts: StartHistory?
         /// Whether messages can be sent to a controller now.
         var isConnected: (ServerID) -> Bool = { _ in true }
+        /// The newest formats that another controller can read, or nil if it is not connected.
+        var formats: (ServerID) -> FormatSet? = { _ in .newest }
     }
 
     let parts: Parts

@@ -1,6 +1,7 @@
 package import DependencyEngine
 package import HoldfastClusterIdentity
 import HoldfastConsensus
+import HoldfastFormats
 import HoldfastLeases
 import HoldfastLogStore
 package import HoldfastPeerLink
@@ -235,7 +236,8 @@ package struct RaftWorker: ReportingWorker {
                     membersChanged: { self.updateMembers($0, logger) },
                     snapshotLoaded: { base in self.identity.updateSuccession { $0.cursorBase = base } },
                     starts: self.identity.starts,
-                    isConnected: { self.links.isConnected(to: $0.rawValue) }
+                    isConnected: { self.links.isConnected(to: $0.rawValue) },
+                    formats: { self.links.formats(of: $0.rawValue) }
                 )
             )
             shell.stability = Stability(previousStart: previousStart, now: .sinceBoot())

@@ -39,6 +39,7 @@ package enum Enrolment {
         /// Why this controller's secret does not allow it to create a new cluster, or nil if it does; see
         /// `ClusterSecret.objection`.
         package var objection: String?
+        /// The versions of the peer protocol that a controller needs to work with the responder.
         package var protocols = FormatVersion.peerProtocols
 
         package init(address: String, state: State, controllers: [ClusterController]) {

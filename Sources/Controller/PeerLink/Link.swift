@@ -1,4 +1,5 @@
 import HoldfastClusterIdentity
+import HoldfastFormats
 import HoldfastRPC
 import HoldfastUtilities
 import Logging
@@ -21,6 +22,8 @@ final class Link: Sendable {
         /// The other controller's record of when it was started, from its first message (`PeerHello`) on `channel`. If
         /// a later connection brings a different record, it comes from another process.
         var peerStarts: Starts?
+        /// The newest formats that the controller at the other end of `channel` can read.
+        var peerFormats = FormatSet.oldest
         /// Whether a write is in progress or scheduled. Messages that are queued in the meantime are sent by later
         /// writes.
         var isWriting = false
@@ -90,6 +93,9 @@ final class Link: Sendable {
     func channel(toOtherProcessThan hello: PeerHello) -> (any Channel)? {
         self.state.withLock { $0.peerStarts == hello.starts ? nil : $0.channel }
     }
+
+    /// The newest formats that the other controller can read, or `nil` if it is not connected.
+    var peerFormats: FormatSet? { self.state.withLock { $0.channel == nil ? nil : $0.peerFormats } }
 
     /// Why the two controllers are not connected, or `nil` if they are.
     var failure: String? { self.state.withLock { $0.channel == nil ? $0.loggedFailure : nil } }
@@ -168,6 +174,7 @@ final class Link: Sendable {
             state.channel = channel
             state.isPreferred = isPreferred
             state.peerStarts = hello.starts
+            state.peerFormats = .of(peerProtocol: hello.versions.upperBound)
             state.connections += 1
             state.probes = 0
             state.isWriting = true

@@ -1,4 +1,5 @@
 package import HoldfastClusterIdentity
+package import HoldfastFormats
 import HoldfastRPC
 import HoldfastUtilities
 package import Logging
@@ -159,6 +160,9 @@ package final class PeerLinks: Sendable {
     package var peers: some Collection<UInt64> { self.links.keys }
 
     package func isConnected(to peer: UInt64) -> Bool { self.links[peer]?.channel != nil }
+
+    /// The newest formats that a controller can read, or `nil` if it is not connected.
+    package func formats(of peer: UInt64) -> FormatSet? { self.links[peer]?.peerFormats }
 
     /// Why there is no connection to a controller, or `nil` if there is one. Empty if the reason is unknown.
     package func failure(of peer: UInt64) -> String? { self.links[peer].map(\.failure) ?? "" }

@@ -1,4 +1,4 @@
-import HoldfastFormats
+package import HoldfastFormats
 import HoldfastUtilities
 
 /// Identifies one operation. The client can choose the id. Otherwise, the controller that receives the call chooses it.
@@ -187,6 +187,8 @@ package struct LeaseBatch: Hashable, Sendable {
     ///
     /// Version 9 adds `LeaseCommand.rotateToken`. It also changes a rule for leases that are granted to a waiting
     /// candidate: pins keep such a lease from expiring only after the new holder has claimed or extended it.
+    ///
+    /// The first entry of version 10 switches the state to the rules of `LeaseState.hasRulesOfVersion10`.
     package var version: UInt8
 
     /// The oldest version of the log entry format that can encode these operations.
@@ -199,7 +201,7 @@ package struct LeaseBatch: Hashable, Sendable {
         date: UInt64 = 0,
         durationPercent: Int = 100,
         operations: [LeaseOperation],
-        version: UInt8 = FormatVersion.logEntry
+        version: UInt8 = FormatSet.newest.logEntry
     ) {
         self.version = version
         self.clock = clock

@@ -1,5 +1,6 @@
 import HoldfastConsensus
 import HoldfastFlowControl
+import HoldfastFormats
 import HoldfastLeases
 import Testing
 
@@ -38,7 +39,7 @@ import Testing
         #expect(self.proposer.clock == nil)
         self.setLeader(1, term: 3, globalTime: 5_000, now: .seconds(77))
         let entry = self.proposer.tick(now: .seconds(78), date: 9)?.batch
-        #expect(entry == LeaseBatch(clock: GlobalTime(milliseconds: 6_000), date: 9, operations: []))
+        #expect(entry == LeaseBatch(clock: GlobalTime(milliseconds: 6_000), date: 9, operations: [], version: 9))
     }
 
     @Test("queued operations wait without a leader, and are rejected when another controller leads")
@@ -59,5 +60,26 @@ import Testing
         self.proposer.isDraining = true
         let third = self.proposer.tick(now: .seconds(3), date: 0)
         #expect(third == nil && self.proposer.nextProposal(queued: 1) == nil)
+    }
+
+    @Test("new formats begin when all members are connected and can read them, and then stay")
+    mutating func formats() throws {
+        self.setLeader(1, term: 2, now: .zero)
+        let rounds: [([FormatSet?], FormatSet)] = [
+            ([.newest, .newest, .oldest], .oldest), ([.newest, .newest, nil], .oldest),
+            ([.newest, .newest, .newest], .newest), ([.newest, nil, nil], .newest),
+        ]
+        for (readable, expected) in rounds {
+            self.proposer.chooseFormats(inUse: .oldest, readable: readable)
+            let proposal = self.proposer.tick(now: .zero, date: 0)
+            #expect(proposal?.batch.version == expected.logEntry)
+            _ = self.proposer.applied(try #require(proposal).tag)
+        }
+        // The entry that switches can be lost with the leadership, so a later term begins with the state's formats.
+        self.setLeader(1, term: 3, now: .zero)
+        for inUse in [FormatSet.oldest, .newest] {
+            self.proposer.chooseFormats(inUse: inUse, readable: [.newest, nil, nil])
+            #expect(self.proposer.formats == inUse)
+        }
     }
 }

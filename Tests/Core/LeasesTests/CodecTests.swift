@@ -192,7 +192,7 @@ import Testing
 
     @Test("errors describe the problem, its position and a remedy")
     func description() throws {
-        let error = try #require(throws: LeaseCodecError.self) { try LeaseBatch(decoding: [0x4c, 0x42, 10]) }
+        let error = try #require(throws: LeaseCodecError.self) { try LeaseBatch(decoding: [0x4c, 0x42, 11]) }
         #expect(
             "\(error)"
                 == "invalid lease data: unknown-version at byte 3 (batch); another release wrote it; upgrade this "

@@ -85,7 +85,8 @@ import Testing
                     version: 0
                 ),
             ]
-        ).map { LeaseOperation(id: OperationID(high: 2, low: $0), notAfter: at(5_000), command: $1) }
+        ).map { LeaseOperation(id: OperationID(high: 2, low: $0), notAfter: at(5_000), command: $1) },
+        version: 9
     )
 
     @Test("an entry of version 9 and its snapshot can be read, and an entry of version 8 cannot contain a rotation")
@@ -98,13 +99,15 @@ import Testing
         #expect(throws: LeaseCodecError.self) { try LeaseBatch(decoding: entry) }
     }
 
-    @Test(
-        "this release writes entries of version 9 and snapshots of version 8, also for a state from an older snapshot"
-    )
+    @Test("a state is written exactly as by the previous release, until one entry switches it for good")
     func writtenVersions() throws {
-        let snapshot = try LeaseState(decoding: Self.bytes(Self.snapshot)).encodedSnapshot()
-        #expect(snapshot.starts(with: Array("HFLS".utf8) + [8]))
-        #expect(LeaseBatch(clock: .zero, operations: []).version == 9)
+        var state = try LeaseState(decoding: Self.bytes(Self.newSnapshot))
+        #expect(state.encodedSnapshot() == Self.bytes(Self.newSnapshot))
+        for (entry, snapshot) in [(9, 8), (10, 9), (9, 9)] as [(UInt8, UInt8)] {
+            _ = state.apply(LeaseBatch(clock: .zero, operations: [], version: entry))
+            state = try LeaseState(decoding: state.encodedSnapshot())
+            #expect(state.encodedSnapshot().starts(with: Array("HFLS".utf8) + [snapshot]))
+        }
     }
 
     private static func bytes(_ hexadecimal: String) -> [UInt8] {

@@ -28,7 +28,7 @@ func at(_ milliseconds: UInt64) -> GlobalTime { GlobalTime(milliseconds: millise
 struct Scene {
     var state = LeaseState()
     /// The version of the next log entries.
-    var version = FormatVersion.logEntry
+    var version = FormatSet.newest.logEntry
     private var lastID: UInt64 = 0
 
     /// Creates an operation with a new id. Its time limit, `notAfter`, is one minute later than the global time.

@@ -54,7 +54,7 @@ struct LeaseChecker {
     /// The fencing tokens of leases that were revoked by the holder or by force. These leases can end before their
     /// expiry time.
     private var revokedEarly: Set<FencingToken> = []
-    /// The `LeaseBatch.version` of the current log entry.
+    /// The newest `LeaseBatch.version` so far.
     private var entryVersion: UInt8 = 0
     private(set) var accounts = AccountChecker()
     var holders = ActiveHolders()
@@ -123,7 +123,7 @@ struct LeaseChecker {
             throw Violation("a batch of \(batch.operations.count) operations had \(output.results.count) results")
         }
         self.totals[.endedOldTokens] += self.accounts.advance(from: self.globalTime, to: batch.clock)
-        self.entryVersion = batch.version
+        self.entryVersion = max(self.entryVersion, batch.version)
         self.globalTime = max(self.globalTime, batch.clock)
         self.durationPercent = UInt64(batch.durationPercent)
         guard output.globalTime == self.globalTime else {
@@ -215,7 +215,7 @@ struct LeaseChecker {
             end: best.end ?? .zero,
             session: session,
             priority: best.priority,
-            isConfirmed: self.entryVersion < 9
+            isConfirmed: false
         )
         try self.granted(key, lease, now: now)
     }

@@ -1,5 +1,6 @@
 import HoldfastConsensus
 import HoldfastFlowControl
+import HoldfastFormats
 import HoldfastLeases
 import HoldfastUtilities
 
@@ -32,6 +33,9 @@ final class SimulatedController {
     var node: Node<SimulatedLeaseMachine>?
     /// How often the controller has been started. See `Simulation.Event`.
     var startCount = 0
+    /// The newest formats that the controller's release can read.
+    var formats = FormatSet.oldest
+    var wasUpgraded = false
     /// Whether the controller has lost its disk, or was switched off after its removal. It never starts again.
     var isGone = false
     /// For each other controller, the index of the last committed log entry that this controller knows to be stored on

@@ -1,4 +1,5 @@
 package import HoldfastConsensus
+import HoldfastFormats
 package import HoldfastLeases
 
 /// The replicated state machine of a simulated controller. It contains a real `LeaseState`.
@@ -66,7 +67,7 @@ extension SimulatedLeaseMachine {
         case .expirePinned: try self.unpinExpired(batch.clock)
         case .forgetVote, .reportEarly, .hastyClock, .carelessHolder, .ignoreSessionVersion, .hurriedNever,
             .laggingClock, .failingProposals, .omitInstance, .forgetRelease, .claimWholeDuration, .keepController,
-            .omitPings, .omitResolves, .omitConfirmations, .trustReplica, .ignoreDamage:
+            .omitPings, .omitResolves, .omitConfirmations, .trustReplica, .ignoreDamage, .hastyUpgrade:
             break
         }
         return try self.state.apply(entry: batch.encoded())
@@ -110,7 +111,11 @@ extension SimulatedLeaseMachine {
         var operation = operation
         operation.id.high ^= 1 << 62
         operation.command = command
-        let batch = LeaseBatch(clock: self.state.globalTime, operations: [operation])
+        let batch = LeaseBatch(
+            clock: self.state.globalTime,
+            operations: [operation],
+            version: self.state.formats.logEntry
+        )
         _ = try self.state.apply(entry: batch.encoded())
     }
 }

@@ -12,6 +12,7 @@ extension Simulation {
             throw Violation("\(controller.server.id) would be rejected as an old copy, but has its own disk")
         }
         controller.startCount += 1
+        self.chooseRelease(controller)
         self.resetForwarding(controller)
         if self.random.chance(permille: 500) { controller.clock = SimulatedClock(random: &self.random) }
         var options = self.nodeOptions
@@ -98,6 +99,7 @@ extension Simulation {
         let id = controller.server.id
         try self.committed(status.commitIndex, controller)
         if self.options.changesMembers { try self.followMembers(controller) }
+        try self.checkFormats(controller)
         if status.role == .leader, controller.ledTerm != status.term {
             controller.ledTerm = status.term
             try self.consensus.leads(
@@ -152,7 +154,6 @@ extension Simulation {
             guard controller.lastApplied >= known.previous, controller.lastApplied < index else {
                 throw Violation("\(id) applied \(index) after \(controller.lastApplied)")
             }
-            if known.version > self.entryVersion(of: controller) { self.report.totals[.newerEntries] += 1 }
         } else {
             guard index > self.lastCommand else { throw Violation("\(id) applied \(index), which the others skipped") }
             let batch: LeaseBatch
@@ -169,7 +170,7 @@ extension Simulation {
                 try self.leases.accounts.compare(controller.node?.machine.state.accounts)
                 if let invariant = controller.node?.machine.state.violatedInvariant { throw Violation(invariant) }
             }
-            self.outputs[index] = (output, self.lastCommand, batch.version)
+            self.outputs[index] = (output, self.lastCommand)
             self.lastCommand = index
         }
         controller.lastApplied = index

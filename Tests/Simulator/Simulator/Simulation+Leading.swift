@@ -1,6 +1,5 @@
 import HoldfastConsensus
 import HoldfastFlowControl
-import HoldfastFormats
 import HoldfastLeases
 import HoldfastUtilities
 
@@ -37,6 +36,7 @@ extension Simulation {
             controller.operations.removeAll().reply(.rejected(rejection))
         }
         guard let time = self.nextProposal(controller), time <= self.uptime else { return }
+        self.chooseFormats(controller)
         let batch = controller.operations.takeBatch(limit: self.batchLimit, byteLimit: self.byteLimit, now: self.uptime)
         if !controller.proposer.isIdle { self.report.totals[.pipelinedEntries] += 1 }
         try self.propose(controller.proposer.propose(batch, now: self.reading(controller), date: self.now), controller)
@@ -46,6 +46,7 @@ extension Simulation {
         guard controller.proposer.clock != nil, controller.nextTick <= self.now, self.now < self.quietAt else { return }
         try self.checkLag(controller)
         try self.proposeQueued(controller)
+        self.chooseFormats(controller)
         try self.propose(controller.proposer.tick(now: self.reading(controller), date: self.now), controller)
         self.scheduleTick(controller)
     }
@@ -82,9 +83,6 @@ extension Simulation {
     private func propose(_ proposal: Proposer.Proposal?, _ controller: SimulatedController) throws(Violation) {
         guard var proposal else { return }
         proposal.batch.durationPercent = max(proposal.batch.durationPercent, self.faults.durationPercent)
-        // A leader that runs the older release writes the older entry format, unless a command in the entry needs the
-        // newer format.
-        proposal.batch.version = max(proposal.batch.oldestVersion, self.entryVersion(of: controller))
         switch self.options.sabotage {
         case .failingProposals where self.now > self.healAt: return self.failed(proposal.tag, .draining, controller)
         case .laggingClock where self.now > self.healAt:
@@ -92,18 +90,6 @@ extension Simulation {
         default: break
         }
         try self.drive(controller, .propose(proposal.batch.encoded(), tag: proposal.tag))
-    }
-
-    /// Whether the cluster has controllers of two successive releases. This is true in half of the runs.
-    var mixesReleases: Bool { self.options.seed.isMultiple(of: 2) }
-
-    /// The format version of the log entries that a controller writes as the leader. If the run mixes releases, every
-    /// second restart upgrades or downgrades the controller.
-    func entryVersion(of controller: SimulatedController) -> UInt8 {
-        guard self.mixesReleases else { return FormatVersion.logEntry }
-        let versions = FormatVersion.readableLogEntries
-        return (controller.index + controller.startCount / 2).isMultiple(of: 2)
-            ? versions.upperBound : versions.lowerBound
     }
 
     /// Returns the current time of the controller's own clock. A leader computes global time from it.

@@ -88,8 +88,9 @@ package final class Simulation {
     /// For each log entry that contains a `LeaseBatch`, the output of the first controller that has applied it. All
     /// other controllers must have the same output. `previous` is the index of the last earlier entry with a
     /// `LeaseBatch`.
-    var outputs: [LogIndex: (output: SimulatedLeaseMachine.Output, previous: LogIndex, version: UInt8)] = [:]
+    var outputs: [LogIndex: (output: SimulatedLeaseMachine.Output, previous: LogIndex)] = [:]
     var lastCommand: LogIndex = 0
+    var hasProposedNewestFormats = false
     var report: SimulationReport
     var appliedAfterHeal = 0
     /// The current members, which are those in the newest committed configuration.

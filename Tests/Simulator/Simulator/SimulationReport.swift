@@ -93,6 +93,8 @@ package enum Sabotage: String, CaseIterable, Sendable {
     /// An outdated controller rejects an operation's deadline (`notAfter`) as too far in the future, without first
     /// catching up with the leader.
     case trustReplica = "trust-replica"
+    /// The leader switches to the new formats while a member of the previous release is down.
+    case hastyUpgrade = "hasty-upgrade"
 }
 
 /// The error that a check throws when a guarantee is violated.
@@ -164,7 +166,7 @@ package struct SimulationTotals: Sendable, Hashable {
         case unconfirmedExpiries = "expiries of unconfirmed pinned leases"
         case rotations
         case endedOldTokens = "ends of old tokens"
-        case newerEntries = "entries applied by an older release"
+        case formatSwitches = "switches to new formats"
         case lostControllers = "controllers lost by programs"
         case silentControllers = "silent controllers"
         case callsRepeatedAfterSilence = "calls repeated after silence"

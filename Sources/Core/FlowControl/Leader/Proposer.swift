@@ -1,8 +1,9 @@
 package import HoldfastConsensus
+package import HoldfastFormats
 package import HoldfastLeases
 
-/// Decides when a leader proposes a log entry, which global time the entry has, and what the callers of a failed
-/// proposal receive.
+/// Decides when a leader proposes a log entry, which global time and format the entry has, and what the callers of
+/// a failed proposal receive.
 ///
 /// The Raft worker and the simulator both use this type. All times come from the controller's own clock.
 package struct Proposer: Sendable {
@@ -19,6 +20,8 @@ package struct Proposer: Sendable {
     /// The rejection for all queued operations while another controller is the leader. Nil if this controller is the
     /// leader. Also nil while there is no leader, and the operations then stay in the queue.
     package private(set) var rejection: Rejection?
+    /// The formats of the next entries; see `chooseFormats`.
+    package private(set) var formats = FormatSet.oldest
     /// Set this when the controller begins to stop. It then proposes nothing more.
     package var isDraining = false
 
@@ -53,10 +56,20 @@ package struct Proposer: Sendable {
             self.clock = nil
         } else if self.clock == nil || self.term != status.term {
             self.clock = ClockBase(globalTime: globalTime == .zero ? self.firstTime : globalTime, now: now)
+            self.formats = .oldest
         }
         self.term = status.term
         let otherLeader = status.leader?.rawValue == status.id.rawValue ? nil : members.leader(status.leader)
         self.rejection = otherLeader.map { Rejection(.notLeader, leader: $0) }
+    }
+
+    /// Switches to the newest formats that all members can read. Call this before each proposal.
+    ///
+    /// - Parameters:
+    ///   - inUse: the formats of this controller's lease state.
+    ///   - readable: for each member, the newest formats that it can read, or nil if it is not connected.
+    package mutating func chooseFormats(inUse: FormatSet, readable: [FormatSet?]) {
+        self.formats = max(self.formats, inUse, readable.map { $0 ?? .oldest }.min() ?? .oldest)
     }
 
     /// Returns the earliest time at which to propose the `queued` operations. Nil if there are none, if this controller
@@ -87,7 +100,8 @@ package struct Proposer: Sendable {
             clock: clock.globalTime(at: now),
             date: date,
             durationPercent: waiting.durationPercent,
-            operations: waiting.operations
+            operations: waiting.operations,
+            version: self.formats.logEntry
         )
         self.lastTag += 1
         self.pipeline.add(waiting.submissions, tag: self.lastTag, now: now)

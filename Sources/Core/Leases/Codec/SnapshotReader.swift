@@ -43,6 +43,7 @@ private struct SnapshotReader {
 
     mutating func state() throws(LeaseCodecError) -> LeaseState {
         var state = LeaseState()
+        state.formats = .of(snapshot: self.version)
         state.globalTime = GlobalTime(milliseconds: try self.bytes.varint("global time"))
         state.lastToken = FencingToken(try self.bytes.varint("last token", atMost: FencingToken.largest))
         state.table.advance(to: state.globalTime.milliseconds)

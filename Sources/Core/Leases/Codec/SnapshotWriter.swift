@@ -71,7 +71,7 @@ extension LeaseState {
             count: Self.snapshotMagic.utf8CodeUnitCount
         )
         bytes.append(contentsOf: magic)
-        bytes.append(FormatVersion.leaseSnapshot)
+        bytes.append(self.formats.snapshot)
         bytes.append(varint: self.globalTime.milliseconds)
         bytes.append(varint: self.lastToken.rawValue)
         self.table.encode(into: &bytes)

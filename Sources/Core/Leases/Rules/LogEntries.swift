@@ -1,5 +1,7 @@
 // How a log entry changes the state. `docs/contributing/architecture.md` lists the file for each rule of leases.
 
+import HoldfastFormats
+
 extension LeaseState {
     /// Applies one log entry. Returns a result for each operation, and an event for each lease that got or lost its
     /// holder, both in order.
@@ -15,6 +17,7 @@ extension LeaseState {
     ) -> (results: [OperationResult], events: [LeaseEvent]) {
         self.newlyRevoking = []
         self.grantsNeedConfirmation = batch.version >= 9
+        if batch.version > self.formats.logEntry { self.formats = .of(logEntry: batch.version) }
         if self.globalTime == .zero { self.startTokens(at: batch.date) }
         if !batch.operations.isEmpty { self.durationPercent = batch.durationPercent }
         self.advanceTime(to: batch.clock)

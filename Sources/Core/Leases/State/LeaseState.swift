@@ -1,4 +1,5 @@
 import HeapModule
+package import HoldfastFormats
 package import HoldfastUtilities
 
 /// All held leases, all pins, the accounts, and the results of recent operations. Every controller has a copy of this
@@ -27,6 +28,8 @@ package struct LeaseState: Sendable {
     /// extended it; see `LeaseTable.unconfirmed`. The format version of the log entry that is being applied decides
     /// whether this rule is in effect.
     var grantsNeedConfirmation = false
+    /// The formats in which the cluster writes its log entries and snapshots.
+    package internal(set) var formats = FormatSet.oldest
     /// The events of the log entry that is being applied. Empty between entries.
     var events: [LeaseEvent] = []
     /// The indexes of the `events` in which a holder has given up its lease without being asked to.
@@ -44,6 +47,9 @@ package struct LeaseState: Sendable {
     /// used to recognize new leases: a lease whose fencing token is larger than `previous` was granted only a moment
     /// ago. Snapshots do not contain these values.
     var tokenBySecond = (current: FencingToken(0), previous: FencingToken(0))
+
+    /// Whether the cluster has switched to log entries of version 10.
+    var hasRulesOfVersion10: Bool { self.formats.logEntry >= 10 }
 
     /// Creates the state that a new cluster has before the first log entry. All fencing tokens of the cluster will be
     /// larger than `lastToken`.
