@@ -155,7 +155,6 @@ extension RaftShell {
             globalTime: self.node.machine.replica.globalTime,
             now: .sinceBoot()
         )
-        self.parts.meter.clockChanged(self.proposer.clock)
         if let rejection = self.proposer.rejection { self.parts.operations.rejectAll(rejection) }
     }
 
@@ -167,6 +166,8 @@ extension RaftShell {
             self.workaroundCounts = self.node.workaroundCounts
             self.parts.meter.coreReported(rejectedEvents: self.rejectedEvents, workaroundCounts: self.workaroundCounts)
         }
+        self.proposer.readClock(now: .sinceBoot())
+        if exchange(&self.clock, with: self.proposer.clock) != self.clock { self.parts.meter.clockChanged(self.clock) }
         if self.node.health != self.health { self.healthChanged() }
         if exchange(&self.isCaughtUp, with: self.node.isCaughtUp) != self.node.isCaughtUp { self.isPublished = false }
         let wasStable = self.stability.isStable

@@ -73,8 +73,9 @@ final class RaftShell {
     /// The last published value of `Node.isCaughtUp`.
     var isCaughtUp = false
     var stability = Stability(previousStart: nil, now: .sinceBoot())
-    // The values that were last passed to `RaftMeter`. They are compared with the values in `node` to notice changes.
+    // The values that were last passed to `RaftMeter`. They are compared with the current values to notice changes.
     var rejectedEvents: UInt64 = 0
+    var clock: ClockBase?
     var workaroundCounts = WorkaroundCounts()
     /// The configuration that was last passed to `membersChanged`.
     var members: ClusterConfiguration?

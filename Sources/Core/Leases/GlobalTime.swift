@@ -37,7 +37,7 @@ package struct GlobalTime: Hashable, Comparable, Sendable {
 /// and adds the time that has passed since then on the controller's own clock.
 package struct ClockBase: Hashable, Sendable {
     private let globalTime: GlobalTime
-    private let start: Duration
+    private var start: Duration
 
     /// Starts to compute global time on a controller that has become the leader.
     ///
@@ -50,6 +50,9 @@ package struct ClockBase: Hashable, Sendable {
         self.globalTime = globalTime
         self.start = now
     }
+
+    /// Leaves a period of the controller's clock out of global time.
+    package mutating func skip(_ gap: Duration) { self.start += gap }
 
     /// Returns the global time to write into a log entry that is proposed at `now`, a time of the controller's own
     /// clock. The result is rounded down to whole milliseconds.

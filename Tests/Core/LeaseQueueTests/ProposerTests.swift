@@ -82,4 +82,24 @@ import Testing
             #expect(self.proposer.formats == inUse)
         }
     }
+
+    @Test("guarantee 2: a jump of the leader's clock does not advance global time, and is never made up for")
+    mutating func jump() throws {
+        self.setLeader(1, term: 2, now: .seconds(10))
+        for (now, expected) in [(12_000, 2_000), (14_001, 2_000), (15_001, 3_000), (99_000, 3_000), (99_500, 3_500)] {
+            let proposal = self.proposer.tick(now: .milliseconds(now), date: 0)
+            #expect(proposal?.batch.clock.milliseconds == UInt64(expected))
+            _ = self.proposer.applied(try #require(proposal).tag)
+        }
+    }
+
+    @Test("global time keeps running while a slow disk delays an entry")
+    mutating func slowEntry() throws {
+        self.setLeader(1, term: 2, now: .zero)
+        let first = self.proposer.tick(now: .zero, date: 0)
+        for second in 1...9 { self.proposer.readClock(now: .seconds(second)) }
+        _ = self.proposer.applied(try #require(first).tag)
+        let next = self.proposer.tick(now: .seconds(10), date: 0)
+        #expect(next?.batch.clock.milliseconds == 10_000)
+    }
 }

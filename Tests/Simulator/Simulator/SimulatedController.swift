@@ -28,6 +28,8 @@ final class SimulatedController {
     let index: Int
     let server: Server
     var clock: SimulatedClock
+    /// How far the clock has jumped ahead in total, in milliseconds. Only global time is affected.
+    var clockJumps: UInt64 = 0
     var disk: SimulatedDisk
     /// The running node, or nil while the controller is down.
     var node: Node<SimulatedLeaseMachine>?

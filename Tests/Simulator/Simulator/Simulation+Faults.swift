@@ -66,6 +66,10 @@ extension Simulation {
             }
         }
         self.chooseLastingFaults()
+        if let leader = self.leader, self.random.chance(permille: 50) {
+            leader.clockJumps += self.random.pick(2_001...60_000)
+            self.report.totals[.clockJumps] += 1
+        }
         try self.chooseCrashes()
         try self.chooseTransfer()
         self.queue.schedule(.changeFaults, at: self.now + self.random.pick(200...2500))

@@ -94,7 +94,7 @@ extension Simulation {
 
     /// Returns the current time of the controller's own clock. A leader computes global time from it.
     private func reading(_ controller: SimulatedController) -> Duration {
-        let milliseconds = controller.clock.reading(at: self.now)
+        let milliseconds = controller.clock.reading(at: self.now) + controller.clockJumps
         return .milliseconds(self.options.sabotage == .hastyClock ? milliseconds + milliseconds / 5 : milliseconds)
     }
 }

@@ -131,6 +131,7 @@ package struct SimulationTotals: Sendable, Hashable {
         case tornVotes = "torn votes"
         case diskFailures = "disk failures"
         case hungDisks = "hung disks"
+        case clockJumps = "jumps of the clock"
         case slowPeriods = "periods with slow disks or links"
         case partitions, snapshots, installs, transfers, grants, expiries, revokes
         case grantsToCandidates = "grants to candidates"

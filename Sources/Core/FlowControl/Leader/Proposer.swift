@@ -27,6 +27,7 @@ package struct Proposer: Sendable {
 
     private let operationLimit: Int
     private let firstTime: GlobalTime
+    private var lastReading = Duration.zero
     private var term: UInt64 = 0
     private var pipeline = Pipeline()
     private var lastTag: UInt64 = 0
@@ -56,11 +57,23 @@ package struct Proposer: Sendable {
             self.clock = nil
         } else if self.clock == nil || self.term != status.term {
             self.clock = ClockBase(globalTime: globalTime == .zero ? self.firstTime : globalTime, now: now)
-            self.formats = .oldest
+            (self.formats, self.lastReading) = (.oldest, now)
         }
         self.term = status.term
         let otherLeader = status.leader?.rawValue == status.id.rawValue ? nil : members.leader(status.leader)
         self.rejection = otherLeader.map { Rejection(.notLeader, leader: $0) }
+    }
+
+    /// The longest time between two readings of the clock that counts as time that has passed.
+    package static let longestClockStep = Duration.seconds(2)
+
+    /// Records a reading of the controller's clock. Call this, `propose` or `tick` at least once a second.
+    ///
+    /// After a longer gap than `longestClockStep`, the clock may have jumped, while no time has passed for the holders.
+    /// So global time leaves out the gap, and never catches up.
+    package mutating func readClock(now: Duration) {
+        if now - self.lastReading > Self.longestClockStep { self.clock?.skip(now - self.lastReading) }
+        self.lastReading = max(self.lastReading, now)
     }
 
     /// Switches to the newest formats that all members can read. Call this before each proposal.
@@ -84,6 +97,7 @@ package struct Proposer: Sendable {
     ///
     /// - Parameter date: the wall clock, in milliseconds since 1970.
     package mutating func propose(_ waiting: SubmissionBatch, now: Duration, date: UInt64) -> Proposal? {
+        self.readClock(now: now)
         guard let clock = self.clock else { preconditionFailure("only a leader takes submissions from the queue") }
         return waiting.submissions.isEmpty ? nil : self.add(waiting, clock: clock, now: now, date: date)
     }
@@ -91,6 +105,7 @@ package struct Proposer: Sendable {
     /// Returns a log entry without operations. Applying it advances global time, so that leases expire. Returns nil
     /// while another entry is in flight, because that entry also advances the clock.
     package mutating func tick(now: Duration, date: UInt64) -> Proposal? {
+        self.readClock(now: now)
         guard let clock = self.clock, self.mayPropose, self.isIdle else { return nil }
         return self.add(SubmissionBatch(), clock: clock, now: now, date: date)
     }
