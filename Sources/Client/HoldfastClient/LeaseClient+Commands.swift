@@ -151,9 +151,7 @@ extension LeaseClient {
     /// that value, and not a new one with the same text.
     ///
     /// - Returns: one result for each operation. The outcome `never` means that the operation was not applied and never
-    ///   will be. The outcome `unknown` usually means that the cluster does not store the result any more. If a claim
-    ///   or an extension has the outcome `applied` but no fencing token, the cluster has denied it, because an operator
-    ///   had revoked the lease.
+    ///   will be. The outcome `unknown` usually means that the cluster does not store the result any more.
     /// - Throws: `CancellationError`, or `LeaseClientError`. The code is `notValid` if one of the operations was not
     ///   sent, or was sent without a time limit.
     public func resolve(
@@ -258,9 +256,8 @@ private struct PendingOperation {
     mutating func resolve(_ result: LeaseResult) {
         var result = result
         if let duration = self.request.requestedDuration {
-            // Correct the outcome of a denied claim or extension. If an operator has revoked the lease, the cluster
-            // denies these operations, but stores the same result as for a successful revoke. The controller then
-            // reports `applied` without a fencing token, although nothing was granted.
+            // Until a cluster has switched to log entries of version 10, it resolves a denied claim or extension as
+            // `applied` without a fencing token.
             if result.outcome == .applied, result.token == nil { result.outcome = .never }
             result.setSafeUntil(requested: duration)
         }

@@ -85,7 +85,8 @@ package indirect enum LeaseCommand: Hashable, Sendable {
     /// Gives an account a new secret token, under the same condition as `changeAccount`. The previous token, whose hash
     /// is `oldHash`, stays valid for another `milliseconds` of global time.
     case rotateToken(String, to: StoredAccount, oldHash: String, milliseconds: UInt64, version: UInt64)
-    /// Adds or removes a model. The command has no effect unless `version` is the current `AccountTable.version`.
+    /// Adds or removes a model. The command has no effect unless `version` is the current `AccountTable.version`. A
+    /// removal also has none while the model has held or pinned leases.
     case changeModel(String, to: StoredModel?, version: UInt64)
 
     /// The lease of the command. Nil for a change of an account or a model.

@@ -75,6 +75,8 @@ package indirect enum Resolution: Hashable, Sendable {
     /// The operation was applied and had this result. A grant in the result contains the current remaining time of the
     /// lease. If the lease has ended in the meantime, the grant has an empty holder and a remaining time of 0.
     case applied(OperationResult)
+    /// The operation was a claim, an extension or a pin, and the rules denied it with this result.
+    case denied(OperationResult)
     /// The operation was not applied and never will be.
     case never
     /// It is unknown whether the operation was applied. For example, its result may not be stored any more.

@@ -118,7 +118,8 @@ import Testing
             Issue.record("a rejected pin was accepted later")
             return
         }
-        #expect(self.resolve(pin, &scene, clock: 0) == .resolved(.never))
+        let refusal = scene.apply(pin).0
+        #expect(self.resolve(pin, &scene, clock: 0) == .resolved(.denied(refusal)))
         #expect(scene.state.pins(key("db")).isEmpty)
     }
 

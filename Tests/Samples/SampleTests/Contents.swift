@@ -104,6 +104,7 @@ struct Contents {
             }
         }
         self.add(state.accounts)
+        for uuid in state.removedModels.uuids { self.add("removed model \(uuid)") }
     }
 
     private mutating func add(_ lease: Lease, _ key: LeaseKey, in table: LeaseTable) {
@@ -204,6 +205,8 @@ struct Contents {
         case .tooManyCandidates: "too many candidates"
         case .noSession: "no session"
         case .accountChanged: "account changed"
+        case .denied: "denied"
+        case .modelRemoved: "model removed"
         }
     }
 }

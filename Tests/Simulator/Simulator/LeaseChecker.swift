@@ -43,6 +43,8 @@ struct LeaseChecker {
     private var lastToken = FencingToken(0)
     /// The first result of each operation. Results that `LeaseState` does not store are not included.
     private var results: [OperationID: OperationResult] = [:]
+    /// The claims and extensions that were denied under the rules of version 10, because their lease was revoked.
+    private var denials: Set<OperationID> = []
     /// The operations that were reported as never applied. They must not be applied later.
     private(set) var neverApplied: Set<OperationID> = []
     /// The operations that `LeaseState` itself reported as never applied. The log is allowed to contain copies of them,
@@ -301,6 +303,7 @@ struct LeaseChecker {
         }
         guard operation.notAfter >= self.globalTime else { throw Violation("operation \(id.low) was applied too late") }
         if self.results[id] == nil, !self.neverAppliedByState.contains(id) { self.results[id] = result }
+        if case .revoking = result, operation.kind.requestsLease, self.entryVersion >= 10 { self.denials.insert(id) }
         if let token = operation.token, let key = operation.command.key, token != self.held[key]?.token {
             guard result == .notHeld else {
                 throw Violation("an operation for another tenure had the result \(result)")
@@ -375,7 +378,10 @@ struct LeaseChecker {
             self.neverApplied.insert(id)
             self.neverAppliedByState.insert(id)
             self.totals[.resolvedNever] += 1
-        case .resolved(.applied(let again)):
+        case .resolved(.applied(let again)), .resolved(.denied(let again)):
+            guard (result == .resolved(.denied(again))) == self.denials.contains(id) else {
+                throw Violation("guarantee 3: a denial and a revoke are confused in the resolve of operation \(id.low)")
+            }
             guard let first = self.results[id] else {
                 throw Violation("guarantee 3: operation \(id.low) was not applied, and resolved to \(again)")
             }

@@ -145,7 +145,7 @@ extension JSONWriter {
         }
         switch outcome {
         case .applied(let result, _):
-            self.writeResult(result, of: operation)
+            self.writeResult(result, of: operation, kind: operation.kind)
         case .rejected(let rejection):
             // If the query `Resolve` was rejected, the outcome of the operation that it asks about is still unknown.
             let rejected: StaticString =
@@ -175,7 +175,8 @@ extension JSONWriter {
         self.writeMember(",\"next-renewal-in-ms\":", grant.remainingMilliseconds / 2)
     }
 
-    private mutating func writeResult(_ result: OperationResult?, of operation: LeaseOperation) {
+    /// - Parameter kind: the kind of operation that had this result. `Resolve` returns the result of another operation.
+    private mutating func writeResult(_ result: OperationResult?, of operation: LeaseOperation, kind: OperationKind) {
         switch result {
         case .granted(let grant):
             self.writeStaticString(",\"outcome\":\"applied\"")
@@ -190,12 +191,12 @@ extension JSONWriter {
             self.writeStaticString(",\"outcome\":\"never\",\"reason\":\"no-session\"")
         case .notHeld:
             self.writeStaticString(",\"outcome\":\"never\",\"reason\":\"not-held\"")
-        case .revoked where operation.kind.requestsLease:
+        case .revoked where kind.requestsLease:
             // The claim or extension was denied, because an operator had revoked the lease. Report the reason
             // `not-held`, because the lease has already ended. The reason `revoking` is for a revoked lease that still
             // has time left.
             self.writeStaticString(",\"outcome\":\"never\",\"reason\":\"not-held\"")
-        case .revoking(let remaining) where operation.kind.requestsLease:
+        case .revoking(let remaining) where kind.requestsLease:
             self.writeMember(",\"outcome\":\"never\",\"reason\":\"revoking\",\"expires-in-ms\":", remaining)
         case .revoked, .accountChanged, nil:
             self.writeStaticString(",\"outcome\":\"applied\"")
@@ -206,8 +207,7 @@ extension JSONWriter {
         case .pinned(let isPinned):
             self.writeMember(",\"outcome\":\"applied\",\"pinned\":", isPinned)
         // If the query `Resolve` itself failed, the outcome of the operation that it asks about is still unknown.
-        case .expired where operation.kind == .resolve, .invalid where operation.kind == .resolve,
-            .refused where operation.kind == .resolve:
+        case .expired where kind == .resolve, .invalid where kind == .resolve, .refused where kind == .resolve:
             self.writeStaticString(",\"outcome\":\"unknown\",\"reason\":\"try-again\"")
         case .expired:
             self.writeStaticString(",\"outcome\":\"never\",\"reason\":\"expired\"")
@@ -216,14 +216,13 @@ extension JSONWriter {
         case .refused(let reason):
             self.writeMember(",\"outcome\":\"refused\",\"reason\":\"full\",\"message\":", reason)
         case .resolved(.applied(.revoking(let remaining))):
-            // `Resolve` asks for the outcome of an earlier operation, and the server does not know what kind of
-            // operation that was. So report the reason `revoking`, and let the client interpret it: a revoke was
-            // successful, but a claim or an extension was denied.
             self.writeMember(",\"outcome\":\"applied\",\"reason\":\"revoking\",\"expires-in-ms\":", remaining)
         case .resolved(.applied(.revoked)):
             self.writeStaticString(",\"outcome\":\"applied\",\"reason\":\"revoked\"")
         case .resolved(.applied(let result)):
-            self.writeResult(result, of: operation)
+            self.writeResult(result, of: operation, kind: kind)
+        case .resolved(.denied(let result)):
+            self.writeResult(result, of: operation, kind: .claim)
         case .resolved(.never):
             self.writeStaticString(",\"outcome\":\"never\",\"reason\":\"not-applied\"")
         case .resolved(.forgotten):

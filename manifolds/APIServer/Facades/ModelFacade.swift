@@ -88,12 +88,9 @@ extension FacadeCall {
                 return RecordChange(action: "", response: ModelDescription(name: name))
             }
             guard model != accounts.firstModel else { throw .notValid("the first model cannot be removed") }
-            guard let state = self.services.raft.current?.read({ $0.frozen }) else {
-                throw .tryAgain(Rejection(.tryAgain))
-            }
-            guard state.list(model: model.uuid, limit: 1).isEmpty,
-                state.pinnedKeys(model: model.uuid, limit: 1).isEmpty
-            else {
+            guard let raft = self.services.raft.current else { throw .tryAgain(Rejection(.tryAgain)) }
+            // If a claim comes between this check and the removal, the removal has no effect, and this runs again.
+            guard !raft.read({ $0.hasLeases(inModel: model.uuid) }) else {
                 throw RPCFailure(
                     code: "refused",
                     message:

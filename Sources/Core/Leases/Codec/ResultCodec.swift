@@ -34,6 +34,9 @@ extension OperationResult {
         case .resolved(.applied(let result)):
             bytes.append(10)
             result.encoded(into: &bytes)
+        case .resolved(.denied(let result)):
+            bytes.append(15)
+            result.encoded(into: &bytes)
         case .resolved(.never):
             bytes.append(11)
         case .resolved(.forgotten):
@@ -56,12 +59,13 @@ extension OperationResult {
         case 7: self = .expired
         case 8: self = .invalid(try reader.text("reason"))
         case 9: self = .refused(try reader.text("reason"))
-        case 10:
-            let tag = try reader.byte("result")
-            // The result of a `resolve` (tags 10 to 12) never contains another such result. Check this before the
-            // recursive call. Otherwise, damaged data could cause a very deep recursion.
-            try reader.require(!(10...12).contains(tag), "result")
-            self = .resolved(.applied(try OperationResult(tag: tag, from: &reader)))
+        case 10, 15:
+            let inner = try reader.byte("result")
+            // The result of a `resolve` never contains another such result. Check this before the recursive call.
+            // Otherwise, damaged data could cause a very deep recursion.
+            try reader.require(![10, 11, 12, 15].contains(inner), "result")
+            let result = try OperationResult(tag: inner, from: &reader)
+            self = .resolved(tag == 10 ? .applied(result) : .denied(result))
         case 11: self = .resolved(.never)
         case 12: self = .resolved(.forgotten)
         case 13: self = .noSession

@@ -58,6 +58,9 @@ private struct SnapshotReader {
         if self.version >= 8 { try self.readOldTokens(&state) }
         state.cursorBase = try self.bytes.varint("cursor base", atMost: 1 << 63)
         state.salt = try self.bytes.word("salt")
+        if self.version >= 9 {
+            state.removedModels = try RemovedModels(from: &self.bytes)
+        }
         try self.bytes.finish("snapshot")
         return state
     }
@@ -204,9 +207,9 @@ private struct SnapshotReader {
         var distance: UInt64 = 0
         for _ in 0..<count {
             let first = try self.bytes.byte("result")
-            guard first & ResultEncoding.unusedBits == 0,
-                let kind = StoredOutcome.Kind(rawValue: first & ResultEncoding.kindBits)
-            else { throw self.bytes.error(.inconsistent, "result") }
+            guard let kind = ResultEncoding.kind(in: first, version: self.version) else {
+                throw self.bytes.error(.inconsistent, "result")
+            }
             let id = try self.resultID(hasNextID: first & ResultEncoding.hasNextID != 0, after: previous)
             if first & ResultEncoding.hasSameInterval == 0 {
                 let step = try self.bytes.varint("interval", atMost: furthest - distance)

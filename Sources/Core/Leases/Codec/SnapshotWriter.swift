@@ -14,10 +14,25 @@ enum ResultEncoding {
     /// interval is then left out. The first result has no previous one, so it is compared with the interval that
     /// contains the snapshot's global time.
     static let hasSameInterval: UInt8 = 0b0010_0000
-    static let unusedBits: UInt8 = 0b1100_0000
+    /// The fifth bit of the kind.
+    static let highKindBit: UInt8 = 0b0100_0000
+    static let unusedBits: UInt8 = 0b1000_0000
     /// The size of the shortest encoded result, in bytes. The reader uses it to check whether the data is long enough
     /// for the stated number of results.
     static let shortest = 5
+
+    static func bits(of kind: StoredOutcome.Kind) -> UInt8 {
+        kind.rawValue & Self.kindBits | kind.rawValue << 2 & Self.highKindBit
+    }
+
+    /// Returns nil if a snapshot of this version cannot contain the kind in `byte`.
+    static func kind(in byte: UInt8, version: UInt8) -> StoredOutcome.Kind? {
+        let number = byte & Self.kindBits | (byte & Self.highKindBit) >> 2
+        guard byte & Self.unusedBits == 0, version >= 9 || number < StoredOutcome.Kind.denied.rawValue else {
+            return nil
+        }
+        return StoredOutcome.Kind(rawValue: number)
+    }
 }
 
 extension OperationID {
@@ -81,6 +96,9 @@ extension LeaseState {
         self.accounts.encodeOldTokens(into: &bytes)
         bytes.append(varint: self.cursorBase)
         bytes.append(word: self.salt)
+        if self.formats.snapshot >= 9 {
+            self.removedModels.encode(into: &bytes)
+        }
         bytes.append(word: bytes.withUnsafeBytes(Self.snapshotChecksum))
         return bytes
     }
@@ -218,7 +236,7 @@ extension DeduplicationTable {
                 let hasNextID = entry.id == nextID
                 let hasSameInterval = distance == lastDistance
                 bytes.append(
-                    outcome.kind.rawValue
+                    ResultEncoding.bits(of: outcome.kind)
                         | (hasNextID ? ResultEncoding.hasNextID : 0)
                         | (hasSameInterval ? ResultEncoding.hasSameInterval : 0)
                 )

@@ -34,6 +34,7 @@ extension LeaseState {
             outcome = slot.map { self.extend($0, for: holder, milliseconds: granted) } ?? StoredOutcome(.notHeld)
         case .revoke(let key, let holder?, _): outcome = self.release(key, slot, by: holder)
         case .revoke(_, holder: nil, let force): outcome = self.revokeAsOperator(slot, force: force)
+        case .pin(let key, _) where self.removedModels.contains(key.model): outcome = StoredOutcome(.modelRemoved)
         case .pin(let key, let entity):
             outcome = StoredOutcome(self.table.pin(key, entity: entity) ? .pinned : .tooManyPins)
         case .unpin(let key, let entity):
@@ -49,7 +50,7 @@ extension LeaseState {
                 $0.oldTokens[name] = old
             }
         case .changeModel(let name, let model, let version):
-            outcome = self.changeAccounts(operation.command, basedOn: version) { $0.models[name] = model }
+            outcome = self.changeModel(name, to: model, basedOn: version)
         }
         return .stored(outcome)
     }
@@ -64,6 +65,7 @@ extension LeaseState {
         priority: UInt8
     ) -> StoredOutcome {
         if let slot { return self.extend(slot, for: holder, milliseconds: milliseconds) }
+        guard !self.removedModels.contains(key.model) else { return StoredOutcome(.modelRemoved) }
         guard self.table.count < LeaseLimits.heldLeases else { return StoredOutcome(.tooManyLeases) }
         guard self.lastToken.rawValue < FencingToken.largest else { return StoredOutcome(.tooManyTokens) }
         guard let end = self.tenureEnd(for: holder, of: key, milliseconds: milliseconds) else {
@@ -78,7 +80,9 @@ extension LeaseState {
     private mutating func extend(_ slot: Int, for holder: Holder, milliseconds: UInt64) -> StoredOutcome {
         let lease = self.table.leases[slot]
         guard self.table.isHeld(slot, by: holder) else { return StoredOutcome(.held, token: lease.token) }
-        guard !lease.isRevoking else { return StoredOutcome(.revoking) }
+        guard !lease.isRevoking else {
+            return self.hasRulesOfVersion10 ? StoredOutcome(.denied, token: lease.token) : StoredOutcome(.revoking)
+        }
         guard !self.table.isEndingSession(slot) else { return StoredOutcome(.notHeld) }
         // The duration 0 asks to tie the lease to the holder's session. Reject that if the holder already has the lease
         // with a time limit of its own.
@@ -120,6 +124,19 @@ extension LeaseState {
         self.table.markRevoking(slot)
         self.endTenure(slot, isRevoked: true)
         return StoredOutcome(.revoked)
+    }
+
+    /// Adds or removes a model. A removal has no effect while the model has leases.
+    private mutating func changeModel(_ name: String, to model: StoredModel?, basedOn version: UInt64) -> StoredOutcome
+    {
+        let removed = model == nil && self.hasRulesOfVersion10 ? self.accounts.models[name]?.uuid : nil
+        if let removed, self.hasLeases(inModel: removed) { return StoredOutcome(.notHeld) }
+        let command = LeaseCommand.changeModel(name, to: model, version: version)
+        let outcome = self.changeAccounts(command, basedOn: version) { $0.models[name] = model }
+        guard outcome.kind == .accountChanged else { return outcome }
+        if let removed { self.removedModels.insert(removed) }
+        if let model { self.removedModels.remove(model.uuid) }
+        return outcome
     }
 
     private mutating func changeAccounts(

@@ -84,13 +84,11 @@ extension LeaseState {
         let id = self.storedID(id, model: key.model)
         guard notAfter <= self.horizon else { return Self.tooFarAhead }
         if let known = self.results[id] {
-            let result = self.result(known.outcome, self.table.slot(of: key))
-            switch result {
-            case .expired, .refused:
-                self.results.prolong(id, to: notAfter.milliseconds)
-                return .resolved(.never)
-            default: return .resolved(.applied(result))
-            }
+            let resolution = self.resolution(of: known.outcome, self.table.slot(of: key))
+            if case .applied = resolution { return .resolved(resolution) }
+            // A copy of the operation can have a later `notAfter`, and must not be applied either.
+            self.results.prolong(id, to: notAfter.milliseconds)
+            return .resolved(resolution)
         }
         guard self.isStillStored(notAfter) else { return .resolved(.forgotten) }
         // Store the outcome `never`, which prevents the operation from being applied later. Do so only if the table is
@@ -105,6 +103,18 @@ extension LeaseState {
             .init(id: id, outcome: StoredOutcome(.never), fingerprint: 0, notAfter: notAfter.milliseconds)
         )
         return .resolved(.never)
+    }
+
+    private func resolution(of outcome: StoredOutcome, _ slot: Int?) -> Resolution {
+        let result = self.result(outcome, slot)
+        switch outcome.kind {
+        case .never: return .never
+        case .tooManyLeases, .tooManyCandidates, .tooManyPins, .tooManyTokens:
+            return self.hasRulesOfVersion10 ? .denied(result) : .never
+        case .denied, .modelRemoved: return .denied(result)
+        case .granted, .held, .notHeld, .noSession, .revoked, .revoking, .pinned, .unpinned, .accountChanged:
+            return .applied(result)
+        }
     }
 
     private static let tooFarAhead = OperationResult.invalid(
@@ -157,13 +167,16 @@ extension LeaseState {
         case .notHeld: return .notHeld
         case .noSession: return .noSession
         case .revoked: return .revoked
-        case .revoking:
-            guard let slot, self.table.leases[slot].isRevoking else { return .revoked }
+        case .revoking, .denied:
+            guard let slot, self.table.leases[slot].isRevoking,
+                outcome.kind == .revoking || self.table.leases[slot].token == outcome.token
+            else { return .revoked }
             return .revoking(remainingMilliseconds: self.remaining(self.table.endTime(of: slot)))
         case .pinned: return .pinned(true)
         case .unpinned: return .pinned(false)
         case .accountChanged: return .accountChanged
         case .never: return .expired
+        case .modelRemoved: return .invalid("the model was removed; use another one")
         case .tooManyLeases: return .refused(OperationResult.Limit.leases)
         case .tooManyCandidates: return .refused(OperationResult.Limit.candidates)
         case .tooManyPins: return .refused(OperationResult.Limit.pins)

@@ -296,8 +296,9 @@ enum ResultPriority: Int, CaseIterable, Sendable {
     }
 }
 
-/// The outcome of an operation, stored in 64 bits. It consists of a kind and a fencing token. The kinds `granted` and
-/// `held` refer to a lease that has a holder, and the token identifies its grant. For all other kinds, the token is 0.
+/// The outcome of an operation, stored in 64 bits. It consists of a kind and a fencing token. The kinds `granted`,
+/// `held` and `denied` refer to a lease that has a holder, and the token identifies its grant. For all other kinds, the
+/// token is 0.
 ///
 /// The holder's name and the remaining time are not stored. They are read from the lease each time the outcome is
 /// returned.
@@ -319,8 +320,12 @@ struct StoredOutcome: Hashable, Sendable {
         case tooManyCandidates = 12
         case noSession = 13
         case accountChanged = 14
+        /// A claim or an extension was denied, because the holder's tenure was being revoked. Before log entries of
+        /// version 10, this was stored as `revoking`, like a successful revoke.
+        case denied = 15
+        case modelRemoved = 16
 
-        var hasToken: Bool { self == .granted || self == .held }
+        var hasToken: Bool { self == .granted || self == .held || self == .denied }
     }
 
     /// Contains the fencing token in the lower 53 bits, and the kind in the bits above them.

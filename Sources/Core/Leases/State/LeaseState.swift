@@ -18,6 +18,7 @@ package struct LeaseState: Sendable {
     var results = DeduplicationTable()
     package internal(set) var history = LeaseHistory()
     package internal(set) var accounts = AccountTable()
+    var removedModels = RemovedModels()
     /// A number that differs between clusters. A client that watches leases gets its cursor as a log index plus this
     /// number. So a cursor from an earlier cluster is not mistaken for a position in this cluster.
     package internal(set) var cursorBase: UInt64 = 0
@@ -48,7 +49,8 @@ package struct LeaseState: Sendable {
     /// ago. Snapshots do not contain these values.
     var tokenBySecond = (current: FencingToken(0), previous: FencingToken(0))
 
-    /// Whether the cluster has switched to log entries of version 10.
+    /// Whether the cluster has switched to log entries of version 10. From then on, `resolve` tells denials from
+    /// revokes, and only models without leases can be removed.
     var hasRulesOfVersion10: Bool { self.formats.logEntry >= 10 }
 
     /// Creates the state that a new cluster has before the first log entry. All fencing tokens of the cluster will be
@@ -101,6 +103,11 @@ extension LeaseState {
     /// Whether the lease in `slot` has ended with its session, but is still in the table.
     func hasEnded(_ slot: Int) -> Bool {
         self.table.endedSession(of: slot) != nil && !self.table.leases[slot].isPinned
+    }
+
+    /// Whether a model has held or pinned leases.
+    package func hasLeases(inModel uuid: String) -> Bool {
+        !self.table.groups.pairs(namespace: nil, model: uuid).isEmpty
     }
 
     /// The number of candidates for a lease.
