@@ -45,9 +45,9 @@ struct Backup {
                     + "with --tokens-above and a token that the old cluster cannot have reached"
             )
         }
-        let unreached = self.state.unreachedToken(backupTime: time, now: now)
+        let founding = Founding(date: now, tokensAbove: tokensAbove, salt: .random(in: .min ... .max))
         // Leave out the internal accounts that cannot log in; see `reservedAccountPrefix`.
-        return self.state.restored(tokensAbove: max(unreached, FencingToken(tokensAbove))) {
+        return self.state.restored(founding, backupDate: time) {
             (keepsAdministrator || $0 != ClusterBootstrap.administrator) && !$0.hasPrefix(reservedAccountPrefix)
         }
     }

@@ -116,8 +116,7 @@ package struct Bootstrap: Sendable {
     func writeControllers(secret: ClusterSecret?) throws -> (cluster: ClusterBootstrap, lastToken: FencingToken) {
         let now = Self.microsecondsSince1970
         let backup = try self.backup.map(Backup.init(path:))
-        let lastToken = FencingToken(max(self.tokensAbove, now))
-        var state = LeaseState(lastToken: lastToken)
+        var state = LeaseState(Founding(date: now, tokensAbove: self.tokensAbove, salt: .random(in: .min ... .max)))
         var secret = secret
         if let backup {
             state = try backup.restored(tokensAbove: self.tokensAbove, now: now, keepsAdministrator: secret != nil)
@@ -125,16 +124,12 @@ package struct Bootstrap: Sendable {
             // The old cluster can have reached higher versions after this backup. Later changes must count as newer.
             state.updateRestoredAccounts([:], version: max(state.accounts.version, now))
         }
-        state.beginCluster(
-            cursorBase: LeaseState.cursorBase(at: now, after: backup?.state),
-            salt: .random(in: .min ... .max)
-        )
         let snapshot = state.encodedSnapshot()
         let cluster = try ClusterBootstrap(controllers: self.controllers, model: backup?.header.model, secret: secret)
         for (description, certificate) in cluster.controllers {
             try self.writeController(description, certificate, cluster.authority, snapshot)
         }
-        return (cluster, lastToken)
+        return (cluster, state.lastToken)
     }
 
     /// Writes `secret.json` and `client.json`, for controllers that start without data and create their cluster
@@ -200,8 +195,6 @@ package struct Bootstrap: Sendable {
         )
     }
 
-    /// The current time, which a new cluster uses as the starting point of its fencing tokens. So its tokens are larger
-    /// than those of an earlier cluster with the same leases, unless the clock of this machine is wrong.
     private static var microsecondsSince1970: UInt64 { UInt64(max(Date().timeIntervalSince1970, 0) * 1_000_000) }
 
     private func makeDirectory(_ path: String) throws {

@@ -173,7 +173,7 @@ package struct LeaseBatch: Hashable, Sendable {
     /// time is later.
     package var clock: GlobalTime
     /// When the leader proposed the batch according to its wall clock, in milliseconds since 1970. The history shows
-    /// this date to users. The date of a cluster's first entry also sets a lower limit for the fencing tokens.
+    /// this date to users. It also sets a lower limit for the fencing tokens.
     package var date: UInt64
     /// The duration to grant for extensions, in percent of the requested duration. During an overload, it can be more
     /// than 100, so that holders extend their leases less often.

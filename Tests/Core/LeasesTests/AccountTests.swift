@@ -76,7 +76,7 @@ import Testing
         scene.state = try LeaseState(decoding: scene.state.encodedSnapshot())
         scene.tick(5_000)
         #expect(scene.state.accounts.oldTokens["a"]?.hash == "11")
-        #expect(scene.state.restored(tokensAbove: FencingToken(0)).accounts.oldTokens.isEmpty)
+        #expect(scene.state.restored(Founding(date: 0, salt: 0), backupDate: 0).accounts.oldTokens.isEmpty)
         scene.tick(6_000)
         #expect(scene.state.accounts.oldTokens.isEmpty && scene.state.accounts.version == 3)
     }

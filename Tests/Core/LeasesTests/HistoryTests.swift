@@ -8,8 +8,10 @@ import Testing
         var scene = Scene()
         func apply(_ commands: [LeaseCommand], clock: UInt64, date: UInt64) {
             let operations = commands.map { scene.operation($0) }
-            _ = scene.state.apply(LeaseBatch(clock: at(clock), date: date, operations: operations))
+            _ = scene.state.apply(LeaseBatch(clock: at(clock), date: date, operations: operations, version: 9))
         }
+        // With this version, the tokens are consecutive.
+        scene.version = 9
         scene.tick(1)
         apply([.claim(key("db"), holder: "a", milliseconds: 2_000)], clock: 0, date: 100)
         apply([.claim(key("other"), holder: "x", milliseconds: 2_000)], clock: 2_002, date: 200)

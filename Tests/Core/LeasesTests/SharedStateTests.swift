@@ -103,17 +103,6 @@ import Testing
         }
     }
 
-    @Test("the first entry of a new cluster raises its tokens to the date, and later entries do not")
-    func firstToken() {
-        for (date, expected) in [(1, 5_000), (7, 7_000), (.max, FencingToken.largest / 2_000 * 1_000)]
-            as [(UInt64, UInt64)]
-        {
-            var state = LeaseState(lastToken: FencingToken(5_000))
-            for date in [date, 9] { _ = state.apply(LeaseBatch(clock: at(1), date: date, operations: [])) }
-            #expect(state.lastToken == FencingToken(expected))
-        }
-    }
-
     @Test("candidates are listed in the order in which they get the lease")
     func candidateOrder() throws {
         var scene = Scene()

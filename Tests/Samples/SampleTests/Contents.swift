@@ -75,6 +75,7 @@ struct Contents {
     mutating func add(_ state: LeaseState) {
         self.add("time \(state.globalTime.milliseconds), last token \(state.lastToken.rawValue)")
         self.add("cursor base \(state.cursorBase), salt \(state.salt)")
+        if state.tokenOffset > 0 { self.add("token offset \(state.tokenOffset)") }
         for (key, lease) in state.allLeases { self.add(lease, key, in: state.table) }
         for key in state.table.pins.keys.sorted() {
             let name = self.text(key)

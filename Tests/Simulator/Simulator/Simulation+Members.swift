@@ -116,7 +116,7 @@ extension Simulation {
         }
         self.report.totals[.backups] += 1
         let last = FencingToken(backup.lastToken.rawValue + self.random.pick(0...1_000))
-        let restored = backup.restored(tokensAbove: last)
+        let restored = backup.restored(Founding(date: 0, tokensAbove: last.rawValue, salt: 0), backupDate: 0)
         for (key, lease) in backup.allLeases where key.namespace != LeaseNamespace.session {
             guard let new = restored.lease(key), new.holder == lease.holder, new.token > last,
                 new.remainingMilliseconds >= lease.remainingMilliseconds

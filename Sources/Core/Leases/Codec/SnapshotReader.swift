@@ -59,6 +59,7 @@ private struct SnapshotReader {
         state.cursorBase = try self.bytes.varint("cursor base", atMost: 1 << 63)
         state.salt = try self.bytes.word("salt")
         if self.version >= 9 {
+            state.tokenOffset = try self.bytes.varint("token offset", atMost: FencingToken.largest)
             state.removedModels = try RemovedModels(from: &self.bytes)
         }
         try self.bytes.finish("snapshot")

@@ -97,6 +97,7 @@ extension LeaseState {
         bytes.append(varint: self.cursorBase)
         bytes.append(word: self.salt)
         if self.formats.snapshot >= 9 {
+            bytes.append(varint: self.tokenOffset)
             self.removedModels.encode(into: &bytes)
         }
         bytes.append(word: bytes.withUnsafeBytes(Self.snapshotChecksum))

@@ -17,8 +17,9 @@ extension LeaseState {
     ) -> (results: [OperationResult], events: [LeaseEvent]) {
         self.newlyRevoking = []
         self.grantsNeedConfirmation = batch.version >= 9
+        let hadOldRules = !self.hasRulesOfVersion10
         if batch.version > self.formats.logEntry { self.formats = .of(logEntry: batch.version) }
-        if self.globalTime == .zero { self.startTokens(at: batch.date) }
+        self.raiseTokens(to: batch.date, isSwitch: hadOldRules)
         if !batch.operations.isEmpty { self.durationPercent = batch.durationPercent }
         self.advanceTime(to: batch.clock)
         var results: [OperationResult] = []
@@ -40,16 +41,6 @@ extension LeaseState {
         answering: Bool = true
     ) throws(LeaseCodecError) -> (results: [OperationResult], events: [LeaseEvent]) {
         self.apply(try LeaseBatch(decoding: bytes), answering: answering)
-    }
-
-    /// Raises `lastToken` in a new cluster to the number of microseconds since 1970. An earlier cluster may have been
-    /// started from the same initial files. Starting from the date keeps this cluster from issuing the same fencing
-    /// tokens again.
-    ///
-    /// - Parameter date: the leader's wall clock, in milliseconds since 1970.
-    private mutating func startTokens(at date: UInt64) {
-        // Limit the value, so that half of all tokens remain available even if the clock is far ahead.
-        self.lastToken = max(self.lastToken, FencingToken(min(date, FencingToken.largest / 2_000) * 1_000))
     }
 
     /// Advances global time, unless it is already later. Then ends the leases whose time has passed, sorted by end and

@@ -6,10 +6,14 @@ extension LeaseState {
     /// secret tokens and the outcomes of operations are dropped.
     ///
     /// - Parameters:
-    ///   - tokensAbove: all new fencing tokens will be larger than this one, and than all fencing tokens of this state.
+    ///   - backupDate: when the backup was made, in microseconds since 1970.
     ///   - keepsAccount: returns whether to keep the account with this name.
-    package func restored(tokensAbove: FencingToken, keepsAccount: (String) -> Bool = { _ in true }) -> LeaseState {
-        var new = LeaseState(lastToken: max(tokensAbove, self.lastToken))
+    package func restored(
+        _ founding: Founding,
+        backupDate: UInt64,
+        keepsAccount: (String) -> Bool = { _ in true }
+    ) -> LeaseState {
+        var new = LeaseState(founding, after: self, backupDate: backupDate)
         for (key, entities) in self.table.pins { new.table.setPins(entities, of: key) }
         for (key, lease) in self.allLeases where key.namespace != LeaseNamespace.session {
             new.lastToken.rawValue += 1
@@ -20,7 +24,7 @@ extension LeaseState {
             )
             new.table.insert(key, holder: lease.holder, record)
         }
-        new.accounts = self.accounts
+        (new.accounts, new.removedModels) = (self.accounts, self.removedModels)
         new.accounts.accounts = self.accounts.accounts.filter { keepsAccount($0.key) }
         new.accounts.oldTokens = [:]
         return new
@@ -36,28 +40,5 @@ extension LeaseState {
             self.accounts.setAccount(name, to: account)
         }
         self.accounts.version = min(version, FencingToken.largest / 2)
-    }
-
-    /// Returns a fencing token that the cluster of this backup cannot have reached, even if it kept running until
-    /// `now`. The same holds for any cluster that was restored from this backup before `now`.
-    ///
-    /// Both times are in microseconds since 1970. A cluster issues less than one token in a microsecond, so its tokens
-    /// stay behind the clock, unless they began ahead of it.
-    package func unreachedToken(backupTime: UInt64, now: UInt64) -> FencingToken {
-        // A backup records its time only in whole seconds.
-        guard self.lastToken.rawValue > backupTime + 1_000_000 else { return FencingToken(now) }
-        // The state can be older than its backup, for example after `salvage`. This covers four months of 100,000
-        // grants a second.
-        let margin: UInt64 = 1 << 40
-        return FencingToken(self.lastToken.rawValue + margin + now - min(backupTime, now))
-    }
-
-    /// Returns the `cursorBase` of a cluster that is founded at `now`, in microseconds since 1970.
-    ///
-    /// A later cluster gets a larger value, and so do its cursors, unless the earlier cluster has written 1,024 log
-    /// entries in a microsecond. The value is larger than that of `backup` even if one of the clocks was wrong.
-    package static func cursorBase(at now: UInt64, after backup: LeaseState?) -> UInt64 {
-        guard let earlier = backup?.cursorBase, earlier >= now * 1_024 else { return now * 1_024 }
-        return earlier + max(now / 1_000_000, 1)
     }
 }

@@ -12,8 +12,10 @@ package import HoldfastUtilities
 /// The folder `Rules` has one file for each group of rules. Begin with `LogEntries.swift`.
 package struct LeaseState: Sendable {
     package internal(set) var globalTime: GlobalTime = .zero
-    /// The fencing token of the newest grant. Before the first grant, this is the value from `init`.
+    /// The next grant gets the fencing token after this one.
     package internal(set) var lastToken = FencingToken(0)
+    /// How far the fencing tokens are ahead of the wall clock, in microseconds; see `Tokens.swift`.
+    var tokenOffset: UInt64 = 0
     var table = LeaseTable()
     var results = DeduplicationTable()
     package internal(set) var history = LeaseHistory()
@@ -49,12 +51,11 @@ package struct LeaseState: Sendable {
     /// ago. Snapshots do not contain these values.
     var tokenBySecond = (current: FencingToken(0), previous: FencingToken(0))
 
-    /// Whether the cluster has switched to log entries of version 10. From then on, `resolve` tells denials from
-    /// revokes, and only models without leases can be removed.
+    /// Whether the cluster has switched to log entries of version 10. From then on, tokens follow the clock,
+    /// `resolve` tells denials from revokes, and only models without leases can be removed.
     var hasRulesOfVersion10: Bool { self.formats.logEntry >= 10 }
 
-    /// Creates the state that a new cluster has before the first log entry. All fencing tokens of the cluster will be
-    /// larger than `lastToken`.
+    /// Creates an empty state. All its fencing tokens will be larger than `lastToken`.
     package init(lastToken: FencingToken = FencingToken(0)) { self.lastToken = lastToken }
 
     /// Sets the numbers that distinguish a new cluster from all others. Call this before the first log entry.
