@@ -1,4 +1,4 @@
-package import HoldfastFormats
+import HoldfastFormats
 import HoldfastUtilities
 
 /// Identifies one operation. The client can choose the id. Otherwise, the controller that receives the call chooses it.
@@ -88,14 +88,16 @@ package indirect enum LeaseCommand: Hashable, Sendable {
     /// Adds or removes a model. The command has no effect unless `version` is the current `AccountTable.version`. A
     /// removal also has none while the model has held or pinned leases.
     case changeModel(String, to: StoredModel?, version: UInt64)
+    /// Changes the `Restoration` of a restored cluster. The result is `notHeld` if that has no effect.
+    case changeRestoration(Restoration.Change)
 
-    /// The lease of the command. Nil for a change of an account or a model.
+    /// The lease of the command, if it has one.
     package var key: LeaseKey? {
         switch self {
         case .claim(let key, _, _), .candidate(let key, _, _, _, _), .extend(let key, _, _), .revoke(let key, _, _),
             .pin(let key, _), .unpin(let key, _), .resolve(let key, _, _):
             key
-        case .changeAccount, .rotateToken, .changeModel: nil
+        case .changeAccount, .rotateToken, .changeModel, .changeRestoration: nil
         }
     }
 
@@ -104,7 +106,7 @@ package indirect enum LeaseCommand: Hashable, Sendable {
         switch self {
         case .claim(_, _, let milliseconds), .candidate(_, _, let milliseconds, _, _), .extend(_, _, let milliseconds):
             milliseconds
-        case .revoke, .pin, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel: nil
+        case .revoke, .pin, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel, .changeRestoration: nil
         }
     }
 }
@@ -135,7 +137,7 @@ package struct LeaseOperation: Hashable, Sendable {
         case .pin: .pin
         case .unpin: .unpin
         case .resolve: .resolve
-        case .changeAccount, .rotateToken, .changeModel: .account
+        case .changeAccount, .rotateToken, .changeModel, .changeRestoration: .account
         }
     }
 
@@ -148,7 +150,7 @@ package struct LeaseOperation: Hashable, Sendable {
         switch self.command {
         case .claim(_, let holder, _), .candidate(_, let holder, _, _, _), .extend(_, let holder, _): holder
         case .revoke(_, let holder, _): holder
-        case .pin, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel: nil
+        case .pin, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel, .changeRestoration: nil
         }
     }
 
@@ -159,7 +161,7 @@ package struct LeaseOperation: Hashable, Sendable {
             switch self.command {
             case .pin(_, let entity), .unpin(_, let entity?): entity.utf8.count
             case .resolve: 32
-            case .changeAccount, .rotateToken, .changeModel: 2 * LeaseLimits.nameBytes
+            case .changeAccount, .rotateToken, .changeModel, .changeRestoration: 2 * LeaseLimits.nameBytes
             case .claim, .candidate, .extend, .revoke, .unpin: self.holder?.text.utf8.count ?? 0
             }
         return 64 + otherBytes
@@ -194,7 +196,13 @@ package struct LeaseBatch: Hashable, Sendable {
 
     /// The oldest version of the log entry format that can encode these operations.
     package var oldestVersion: UInt8 {
-        self.operations.contains { if case .rotateToken = $0.command { true } else { false } } ? 9 : 8
+        self.operations.reduce(8) { version, operation in
+            switch operation.command {
+            case .changeRestoration: max(version, 10)
+            case .rotateToken: max(version, 9)
+            default: version
+            }
+        }
     }
 
     package init(

@@ -46,7 +46,10 @@ package enum OperationResult: Hashable, Sendable {
     case revoking(remainingMilliseconds: UInt64)
     /// A pin or unpin was applied. The value is true if the lease had at least one pin afterwards.
     case pinned(Bool)
+    /// An account, a model or the `Restoration` has changed.
     case accountChanged
+    /// The claim or extension had no effect, because the cluster was restored and grants nothing yet.
+    case closed(Closed)
     /// The operation was not applied and never will be. Either its time limit `notAfter` has passed, or an earlier
     /// `resolve` has reported that it will never be applied.
     case expired

@@ -77,7 +77,7 @@ struct LeaseOptions: ParsableArguments {
         case .refused:
             let retry = result.retryAfter.map { "in \(seconds($0))" } ?? "later"
             text = "rejected: \(result.error ?? "the cluster is overloaded; try again \(retry)")"
-            status = ExitStatus.refused
+            status = result.reason == "closed" ? ExitStatus.failure : ExitStatus.refused
         case .unknown:
             let holder = result.holder.map { "--holder \($0) " } ?? ""
             text =

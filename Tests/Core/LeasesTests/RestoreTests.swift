@@ -14,4 +14,88 @@ import Testing
         #expect(scene.state.allLeases.map { "\($0.1.holder.name) \($0.1.token.rawValue)" } == ["a \(1 << 50 + 1)"])
     }
 
+    private static func members(_ hosts: String...) -> [Restoration.Predecessor] {
+        hosts.map { Restoration.Predecessor(address: "\($0):1", peerAddress: "\($0):2") }
+    }
+
+    private func restore(_ scene: inout Scene, members: [Restoration.Predecessor] = []) throws {
+        let state = scene.state.restored(Founding(date: 0, salt: 0), backupDate: 0, members: members)
+        scene.state = try LeaseState(decoding: state.encodedSnapshot())
+    }
+
+    @Test("guarantee 1: a restored cluster grants nothing, not even to its holders, until it is open and has waited")
+    func closed() throws {
+        var scene = Scene()
+        scene.claim(by: "a", for: 600_000)
+        try self.restore(&scene)
+        let early = scene.operation(.claim(key("free"), holder: "b", milliseconds: 5_000))
+        let candidacy = LeaseCommand.candidate(
+            key("db"),
+            holder: "b",
+            milliseconds: 5_000,
+            priority: 9,
+            requestsHandover: true
+        )
+        for result in [scene.apply(early).0, scene.claim(by: "a"), scene.extend(by: "a"), scene.apply(candidacy)] {
+            #expect(result == .closed(.untilOpened))
+        }
+        #expect(scene.extend("free", by: "a") == .notHeld && scene.pin(by: "operator") == .pinned(true))
+        #expect(scene.state.candidateCount == 0)
+
+        // The second command replaces the wait of the first.
+        for wait in [1_000, 9_000] as [UInt64] {
+            #expect(scene.apply(.changeRestoration(.open(waitMilliseconds: wait))) == .accountChanged)
+        }
+        scene.state = try LeaseState(decoding: scene.state.encodedSnapshot())
+        #expect(scene.claim("free", by: "b", clock: 8_999) == .closed(.waiting(milliseconds: 1)))
+        scene.tick(9_000)
+        #expect(scene.apply(early).0 == .closed(.waiting(milliseconds: 0)), "a refusal is final")
+        #expect(scene.apply(.changeRestoration(.open(waitMilliseconds: 1_000))) == .notHeld)
+        scene.claim("free", by: "c")
+        #expect(scene.state.lease(key("free"))?.holder == "c")
+    }
+
+    @Test("the wait can last as long as the longest lease")
+    func longestWait() throws {
+        var scene = Scene()
+        #expect(scene.apply(.changeRestoration(.open(waitMilliseconds: 5))) == .notHeld && scene.state.closed == nil)
+        try self.restore(&scene)
+        scene.apply(.changeRestoration(.open(waitMilliseconds: LeaseLimits.longest + 1)))
+        #expect(scene.state.closed == .untilOpened)
+        scene.apply(.changeRestoration(.open(waitMilliseconds: LeaseLimits.longest)))
+        #expect(scene.state.closed == .waiting(milliseconds: LeaseLimits.longest))
+    }
+
+    @Test(
+        "old controllers are called until too few are left for a majority, or for 30 days, also after another restore"
+    )
+    func predecessors() throws {
+        var scene = Scene()
+        func toEnd(reused: String = "", at time: UInt64 = 0) -> String {
+            let all = scene.state.restoration?.predecessorsToEnd(at: GlobalTime(milliseconds: time)) {
+                $0.address == "\(reused):1"
+            }
+            return String((all ?? []).compactMap(\.address.first).sorted())
+        }
+        try self.restore(&scene, members: Self.members("a", "b", "c"))
+        scene.apply(.changeRestoration(.open(waitMilliseconds: 0)))
+        #expect(toEnd() == "abc" && toEnd(reused: "a") == "bc")
+        #expect(toEnd(at: Restoration.callingPeriod - 1) == "abc" && toEnd(at: Restoration.callingPeriod) == "")
+        scene.apply(.changeRestoration(.predecessorEnded(peerAddress: "b:2")))
+        #expect(toEnd() == "ac" && toEnd(reused: "a") == "")
+
+        try self.restore(&scene, members: Self.members("x"))
+        #expect(toEnd() == "acx")
+        scene.apply(.changeRestoration(.predecessorEnded(peerAddress: "c:2")))
+        #expect(toEnd() == "x")
+    }
+
+    @Test("a state keeps a limited number of old clusters and members")
+    func limits() throws {
+        var scene = Scene()
+        let members = (0...Restoration.limit).flatMap { Self.members("\($0)") }
+        for _ in 0...Restoration.limit { try self.restore(&scene, members: members) }
+        let counts = scene.state.restoration?.oldClusters.map(\.count)
+        #expect(counts == Array(repeating: Restoration.limit, count: Restoration.limit))
+    }
 }

@@ -11,6 +11,7 @@ import Testing
     /// Grants a new lease at `date`, which is in microseconds, and returns its token.
     @discardableResult
     private func grant(_ state: inout LeaseState, at date: UInt64, version: UInt8 = 10) throws -> UInt64 {
+        state.restoration?.grantsBegin = .zero
         state = try LeaseState(decoding: state.encodedSnapshot())
         let (number, clock) = (UInt64(state.count), state.globalTime.advanced(byMilliseconds: 1))
         let command = LeaseCommand.claim(key("\(number)"), holder: "a", milliseconds: 5_000)

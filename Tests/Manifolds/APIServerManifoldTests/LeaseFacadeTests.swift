@@ -98,6 +98,18 @@ import Testing
                 .applied(.refused("full"), index: 1),
                 ["outcome": "refused", "reason": "full", "message": "full"]
             ),
+            (
+                .applied(.closed(.untilOpened), index: 1),
+                [
+                    "outcome": "refused", "reason": "closed", "message": .string(Closed.untilOpened.reason),
+                    "retry-after-ms": 1_000,
+                ]
+            ),
+            (
+                .applied(.resolved(.denied(.revoking(remainingMilliseconds: 5))), index: 1),
+                ["outcome": "never", "reason": "revoking", "expires-in-ms": 5]
+            ),
+            (.applied(.resolved(.denied(.revoked)), index: 1), ["outcome": "never", "reason": "not-held"]),
             (.applied(.resolved(.never), index: 1), ["outcome": "never", "reason": "not-applied"]),
             (.applied(.resolved(.forgotten), index: 1), ["outcome": "unknown", "reason": "forgotten"]),
             (

@@ -65,6 +65,8 @@ struct Contents {
                 "rotate \(name) at version \(version): \(Self.text(account)), keep \(oldHash) for \(duration)"
             case .changeModel(let name, let model, let version):
                 "model \(name) at version \(version): \(model.map(Self.text) ?? "none")"
+            case .changeRestoration(.open(let wait)): "open after \(wait)"
+            case .changeRestoration(.predecessorEnded(let address)): "the predecessor at \(address) has ended"
             }
         let token = operation.token.map { ", if token \($0.rawValue)" } ?? ""
         self.add("  \(Self.text(operation.id)) until \(operation.notAfter.milliseconds): \(command)\(token)")
@@ -106,6 +108,18 @@ struct Contents {
         }
         self.add(state.accounts)
         for uuid in state.removedModels.uuids { self.add("removed model \(uuid)") }
+        if let restoration = state.restoration { self.add(restoration) }
+    }
+
+    private mutating func add(_ restoration: Restoration) {
+        self.add(
+            "restored from \(restoration.sourceCluster) at time \(restoration.sourceTime.milliseconds), "
+                + "date \(restoration.sourceDate)"
+        )
+        self.add(restoration.grantsBegin.map { "grants begin at \($0.milliseconds)" } ?? "closed")
+        for members in restoration.oldClusters {
+            self.add("old cluster \(members.map { "\($0.address),\($0.peerAddress) ended \($0.hasEnded)" })")
+        }
     }
 
     private mutating func add(_ lease: Lease, _ key: LeaseKey, in table: LeaseTable) {
@@ -208,6 +222,7 @@ struct Contents {
         case .accountChanged: "account changed"
         case .denied: "denied"
         case .modelRemoved: "model removed"
+        case .closed: "closed"
         }
     }
 }

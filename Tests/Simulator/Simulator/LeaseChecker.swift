@@ -43,7 +43,7 @@ struct LeaseChecker {
     private var lastToken = FencingToken(0)
     /// The first result of each operation. Results that `LeaseState` does not store are not included.
     private var results: [OperationID: OperationResult] = [:]
-    /// The claims and extensions that were denied under the rules of version 10, because their lease was revoked.
+    /// The claims and extensions that were denied under the rules of version 10.
     private var denials: Set<OperationID> = []
     /// The operations that were reported as never applied. They must not be applied later.
     private(set) var neverApplied: Set<OperationID> = []
@@ -58,6 +58,8 @@ struct LeaseChecker {
     private var revokedEarly: Set<FencingToken> = []
     /// The newest `LeaseBatch.version` so far.
     private var entryVersion: UInt8 = 0
+    /// When a restored cluster may begin to grant leases.
+    var grantsBegin = GlobalTime.zero
     private(set) var accounts = AccountChecker()
     var holders = ActiveHolders()
     private(set) var totals = SimulationTotals()
@@ -303,6 +305,7 @@ struct LeaseChecker {
         }
         guard operation.notAfter >= self.globalTime else { throw Violation("operation \(id.low) was applied too late") }
         if self.results[id] == nil, !self.neverAppliedByState.contains(id) { self.results[id] = result }
+        if case .closed = result { self.denials.insert(id) }
         if case .revoking = result, operation.kind.requestsLease, self.entryVersion >= 10 { self.denials.insert(id) }
         if let token = operation.token, let key = operation.command.key, token != self.held[key]?.token {
             guard result == .notHeld else {
@@ -358,6 +361,7 @@ struct LeaseChecker {
             let end = self.globalTime.advanced(byMilliseconds: milliseconds)
             try self.accounts.rotated(name, until: end, basedOn: version, result)
             self.totals[.rotations] += 1
+        case .changeRestoration(let change): self.changedRestoration(change)
         case .resolve, .changeModel: break
         }
     }
@@ -403,7 +407,7 @@ struct LeaseChecker {
         case (.granted(let old), .granted(let new)), (.held(let old), .held(let new)):
             old.token == new.token
                 && (old.holder == new.holder || (new.holder.text.isEmpty && new.remainingMilliseconds == 0))
-        case (.revoking, .revoking), (.revoking, .revoked): true
+        case (.revoking, .revoking), (.revoking, .revoked), (.closed, .closed): true
         default: first == again
         }
     }
@@ -426,6 +430,11 @@ struct LeaseChecker {
 
     // MARK: Commands
 
+    private mutating func changedRestoration(_ change: Restoration.Change) {
+        guard case .open(let wait) = change, self.globalTime < self.grantsBegin else { return }
+        self.grantsBegin = self.globalTime.advanced(byMilliseconds: wait)
+    }
+
     private mutating func claimed(
         _ key: LeaseKey,
         _ holder: Holder,
@@ -438,7 +447,13 @@ struct LeaseChecker {
     ) throws(Violation) {
         let lease = self.held[key]
         switch result {
+        case .closed:
+            guard self.globalTime < self.grantsBegin else { throw Violation("an open cluster has refused \(holder)") }
+            self.totals[.claimsWhileClosed] += 1
         case .granted(let grant):
+            guard self.globalTime >= self.grantsBegin else {
+                throw Violation("guarantee 1: a closed cluster has granted \(key)")
+            }
             let end = self.globalTime.advanced(byMilliseconds: milliseconds)
             // The grant must last for the requested time, unless the lease is in a session. Extending such a lease has
             // no effect, because it lasts as long as its session.
@@ -529,7 +544,7 @@ struct LeaseChecker {
             guard lease == nil || (holder != nil && holder != lease?.holder) else {
                 throw Violation("\(key) is held, but the result says it is not")
             }
-        case .granted, .held, .noSession, .pinned, .accountChanged, .expired, .invalid, .refused, .resolved:
+        case .granted, .held, .noSession, .pinned, .accountChanged, .expired, .invalid, .refused, .resolved, .closed:
             throw Violation("a revoke had the result \(result)")
         }
     }

@@ -63,6 +63,9 @@ extension Simulation {
         let key = wanted[self.random.below(wanted.count)]
         let own = client.leases.map(\.key).first(where: wanted.contains) ?? client.leases.first?.key ?? key
         let duration = self.random.pick(2_000...8_000)
+        if index == 8, self.leases.globalTime < self.leases.grantsBegin, self.random.chance(permille: 300) {
+            return .changeRestoration(.open(waitMilliseconds: self.random.pick(0...2_000)))
+        }
         if index == 9, self.options.seed.isMultiple(of: 2), self.random.chance(permille: 100) {
             let account = StoredAccount.active(.user, tokenHash: "\(client.operations)", models: [0])
             let version = self.leases.accounts.version

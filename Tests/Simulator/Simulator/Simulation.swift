@@ -146,9 +146,13 @@ package final class Simulation {
         self.faults = FaultProfile(controllers: count)
         self.report = SimulationReport(seed: options.seed, controllers: count)
         // Begin with a snapshot, as real clusters do, so that a new member has to install one.
-        let state =
+        var state =
             options.changesMembers && self.random.chance(permille: 500)
             ? SimulatedLeaseMachine(seed: options.seed).encodedSnapshot() : nil
+        if self.beginsRestored {
+            state = LeaseState().restored(Founding(date: 0, salt: options.seed), backupDate: 0).encodedSnapshot()
+            self.leases.grantsBegin = .distantFuture
+        }
         if let state { try? self.consensus.snapshot(state, at: 1, by: ServerID(1)) }
         let start = DurableState.bootstrap(self.configuration, machineState: state)
         for (index, server) in self.configuration.servers.enumerated() {
@@ -168,6 +172,11 @@ package final class Simulation {
             let name = Holder("client-\(index % 3)", instance: index < instances ? "\(index)" : nil)
             self.clients.append(SimulatedClient(name: name, clock: SimulatedClock(random: &self.random)))
         }
+    }
+
+    /// Whether the cluster was restored from a backup, so that one of the clients must open it.
+    private var beginsRestored: Bool {
+        self.options.seed % 8 == 3 && !self.options.runsPrograms && !self.options.isCalm
     }
 
     /// Runs a simulation until it ends or a check finds a violation.

@@ -83,7 +83,9 @@ final class AuditLog: Sendable {
     static func includes(_ operation: LeaseOperation) -> Bool {
         switch operation.command {
         case .revoke(_, nil, _), .pin, .unpin: true
-        case .claim, .candidate, .extend, .revoke, .resolve, .changeAccount, .rotateToken, .changeModel: false
+        case .claim, .candidate, .extend, .revoke, .resolve, .changeAccount, .rotateToken, .changeModel,
+            .changeRestoration:
+            false
         }
     }
 
@@ -95,7 +97,9 @@ final class AuditLog: Sendable {
             case .revoke(_, nil, let force): action = force ? "a forced revoke" : "a revoke"
             case .pin(_, let entity): action = "a pin for \(entity)"
             case .unpin(_, let entity): action = "the removal of " + (entity.map { "the pin for \($0)" } ?? "all pins")
-            case .claim, .candidate, .extend, .revoke, .resolve, .changeAccount, .rotateToken, .changeModel: continue
+            case .claim, .candidate, .extend, .revoke, .resolve, .changeAccount, .rotateToken, .changeModel,
+                .changeRestoration:
+                continue
             }
             let result =
                 switch outcome {

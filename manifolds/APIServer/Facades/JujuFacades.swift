@@ -251,6 +251,7 @@ extension RPCFailure {
         case .applied(.invalid(let rule), _): self = .notValid(rule)
         case .applied(.expired, _): self = .leaseDeadlineExceeded
         case .applied(.refused, _): self = .leaseDropped
+        case .applied(.closed(let closed), _): self = .tryAgain(closed.reason, retryAfter: Int(closed.retryAfter))
         case .applied, .unknown: self = .leaseTimeout
         case .rejected(let rejection):
             switch rejection.reason {

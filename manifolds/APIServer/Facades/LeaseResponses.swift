@@ -215,6 +215,9 @@ extension JSONWriter {
             self.writeMember(",\"outcome\":\"never\",\"reason\":\"invalid\",\"message\":", rule)
         case .refused(let reason):
             self.writeMember(",\"outcome\":\"refused\",\"reason\":\"full\",\"message\":", reason)
+        case .closed(let closed):
+            self.writeMember(",\"outcome\":\"refused\",\"reason\":\"closed\",\"message\":", closed.reason)
+            self.writeMember(",\"retry-after-ms\":", closed.retryAfter)
         case .resolved(.applied(.revoking(let remaining))):
             self.writeMember(",\"outcome\":\"applied\",\"reason\":\"revoking\",\"expires-in-ms\":", remaining)
         case .resolved(.applied(.revoked)):

@@ -135,7 +135,7 @@ private enum RaftLease {
             case .revoked where kind.requestsLease, .revoking where kind.requestsLease:
                 return .leaseError("invalid lease operation", type: "lease-invalid")
             case .granted, .revoked, .revoking, .pinned, .accountChanged, nil: return nil
-            case .refused: return .leaseDropped
+            case .refused, .closed: return .leaseDropped
             case .held: return .leaseError("lease already held", type: "lease-held")
             case .notHeld, .noSession, .invalid: return .leaseError("invalid lease operation", type: "lease-invalid")
             case .expired, .resolved: return .leaseTimeout

@@ -73,6 +73,7 @@ struct HTTPCall: Sendable {
             case _ where self.request.method == "Check": self.isPlainCheck || item["matches"] == true ? .ok : .conflict
             case ("applied", _), ("free", _), ("granted", _), ("changed", _): .ok
             case ("held", _), (_, "not-held"), (_, "no-session"), (_, "revoking"), (_, "not-applied"): .conflict
+            case (_, "closed"): .serviceUnavailable
             case ("refused", _): .tooManyRequests
             case ("unknown", _): .gatewayTimeout
             default: .serviceUnavailable

@@ -3,7 +3,7 @@
 
 extension LeaseOperation {
     /// The size of the shortest encoded operation, in bytes.
-    static let shortestEncoding = 22
+    static let shortestEncoding = 20
 
     /// Appends this operation to `bytes`. It writes no format version, because the enclosing log entry or message has
     /// one.
@@ -28,6 +28,7 @@ extension LeaseCommand {
     private enum Tag: UInt8 {
         case claim = 1
         case candidate, extend, revoke, pin, unpin, resolve, changeAccount, changeModel, rotateToken
+        case open, predecessorEnded
     }
 
     func encode(into bytes: inout [UInt8]) {
@@ -83,6 +84,12 @@ extension LeaseCommand {
             bytes.append(flag: model != nil)
             model?.encode(into: &bytes)
             bytes.append(varint: version)
+        case .changeRestoration(.open(let wait)):
+            bytes.append(Tag.open.rawValue)
+            bytes.append(varint: wait)
+        case .changeRestoration(.predecessorEnded(let address)):
+            bytes.append(Tag.predecessorEnded.rawValue)
+            bytes.append(text: address)
         }
     }
 
@@ -131,6 +138,8 @@ extension LeaseCommand {
             let name = try reader.text("model")
             let model = try reader.flag("model") ? StoredModel(from: &reader) : nil
             self = .changeModel(name, to: model, version: try reader.varint("version"))
+        case .open: self = .changeRestoration(.open(waitMilliseconds: try reader.varint("wait")))
+        case .predecessorEnded: self = .changeRestoration(.predecessorEnded(peerAddress: try reader.text("address")))
         }
     }
 }

@@ -15,6 +15,11 @@ extension OperationResult {
             bytes.append(13)
         case .accountChanged:
             bytes.append(14)
+        case .closed(.untilOpened):
+            bytes.append(16)
+        case .closed(.waiting(let milliseconds)):
+            bytes.append(17)
+            bytes.append(varint: milliseconds)
         case .revoked:
             bytes.append(4)
         case .revoking(let milliseconds):
@@ -70,6 +75,8 @@ extension OperationResult {
         case 12: self = .resolved(.forgotten)
         case 13: self = .noSession
         case 14: self = .accountChanged
+        case 16: self = .closed(.untilOpened)
+        case 17: self = .closed(.waiting(milliseconds: try reader.varint("remaining time")))
         default: throw reader.error(.unknownTag, "result")
         }
     }

@@ -61,6 +61,7 @@ private struct SnapshotReader {
         if self.version >= 9 {
             state.tokenOffset = try self.bytes.varint("token offset", atMost: FencingToken.largest)
             state.removedModels = try RemovedModels(from: &self.bytes)
+            if try self.bytes.flag("restoration") { state.restoration = try Restoration(from: &self.bytes) }
         }
         try self.bytes.finish("snapshot")
         return state

@@ -99,6 +99,8 @@ extension LeaseState {
         if self.formats.snapshot >= 9 {
             bytes.append(varint: self.tokenOffset)
             self.removedModels.encode(into: &bytes)
+            bytes.append(flag: self.restoration != nil)
+            self.restoration?.encode(into: &bytes)
         }
         bytes.append(word: bytes.withUnsafeBytes(Self.snapshotChecksum))
         return bytes

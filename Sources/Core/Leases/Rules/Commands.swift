@@ -51,6 +51,7 @@ extension LeaseState {
             }
         case .changeModel(let name, let model, let version):
             outcome = self.changeModel(name, to: model, basedOn: version)
+        case .changeRestoration(let change): outcome = self.changeRestoration(change)
         }
         return .stored(outcome)
     }
@@ -64,6 +65,7 @@ extension LeaseState {
         milliseconds: UInt64,
         priority: UInt8
     ) -> StoredOutcome {
+        guard self.closed == nil else { return StoredOutcome(.closed) }
         if let slot { return self.extend(slot, for: holder, milliseconds: milliseconds) }
         guard !self.removedModels.contains(key.model) else { return StoredOutcome(.modelRemoved) }
         guard self.table.count < LeaseLimits.heldLeases else { return StoredOutcome(.tooManyLeases) }
@@ -87,6 +89,7 @@ extension LeaseState {
         // The duration 0 asks to tie the lease to the holder's session. Reject that if the holder already has the lease
         // with a time limit of its own.
         if milliseconds == 0, !lease.isInSession { return StoredOutcome(.noSession) }
+        guard self.closed == nil else { return StoredOutcome(.closed) }
         self.table.confirm(slot)
         self.extensionSlack.record(Double(self.remaining(self.table.endTime(of: slot))) / 1_000)
         self.table.extend(slot, to: self.globalTime.advanced(byMilliseconds: milliseconds).milliseconds)
@@ -171,7 +174,9 @@ extension LeaseCommand {
             return LeaseLimits.violation(of: holder) ?? LeaseLimits.violation(ofDuration: milliseconds)
         case .revoke(_, let holder, _): return holder.flatMap(LeaseLimits.violation(of:))
         case .pin(_, let entity), .unpin(_, let entity?): return LeaseLimits.violation(of: entity, as: "entity")
-        case .unpin(_, entity: nil), .resolve: return nil
+        case .unpin(_, entity: nil), .resolve, .changeRestoration(.predecessorEnded): return nil
+        case .changeRestoration(.open(let wait)):
+            return wait <= LeaseLimits.longest ? nil : "the wait is over \(LeaseLimits.longest) ms"
         case .changeAccount(let name, _, _), .rotateToken(let name, _, _, _, _), .changeModel(let name, _, _):
             return AccountTable.isValid(name: name)
                 ? nil : "the name must have 1 to \(LeaseLimits.nameBytes) ASCII characters"

@@ -111,7 +111,7 @@ extension LeaseState {
         case .never: return .never
         case .tooManyLeases, .tooManyCandidates, .tooManyPins, .tooManyTokens:
             return self.hasRulesOfVersion10 ? .denied(result) : .never
-        case .denied, .modelRemoved: return .denied(result)
+        case .denied, .modelRemoved, .closed: return .denied(result)
         case .granted, .held, .notHeld, .noSession, .revoked, .revoking, .pinned, .unpinned, .accountChanged:
             return .applied(result)
         }
@@ -176,6 +176,7 @@ extension LeaseState {
         case .unpinned: return .pinned(false)
         case .accountChanged: return .accountChanged
         case .never: return .expired
+        case .closed: return .closed(self.closed ?? .waiting(milliseconds: 0))
         case .modelRemoved: return .invalid("the model was removed; use another one")
         case .tooManyLeases: return .refused(OperationResult.Limit.leases)
         case .tooManyCandidates: return .refused(OperationResult.Limit.candidates)

@@ -281,7 +281,8 @@ enum ResultPriority: Int, CaseIterable, Sendable {
         case .claim(let key, _, _), .candidate(let key, _, _, _, _):
             self = key.isSingularController ? .critical : .claim
         case .extend(let key, _, _): self = key.isSingularController || key.isSession ? .critical : .extend
-        case .revoke, .pin, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel: self = .critical
+        case .revoke, .pin, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel, .changeRestoration:
+            self = .critical
         }
     }
 
@@ -324,6 +325,7 @@ struct StoredOutcome: Hashable, Sendable {
         /// version 10, this was stored as `revoking`, like a successful revoke.
         case denied = 15
         case modelRemoved = 16
+        case closed = 17
 
         var hasToken: Bool { self == .granted || self == .held || self == .denied }
     }

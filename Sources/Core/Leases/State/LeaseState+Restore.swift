@@ -1,5 +1,6 @@
 extension LeaseState {
-    /// Returns the initial state for a new cluster that is restored from a backup of this state.
+    /// Returns the initial state for a new cluster that is restored from a backup of this state. It is closed; see
+    /// `Restoration`.
     ///
     /// Leases keep their holders and their remaining time, but get new fencing tokens, because the old cluster may have
     /// issued larger tokens after the backup. Pins and accounts are kept. Sessions, candidates, the accounts' previous
@@ -7,13 +8,16 @@ extension LeaseState {
     ///
     /// - Parameters:
     ///   - backupDate: when the backup was made, in microseconds since 1970.
+    ///   - members: those of the backup's cluster.
     ///   - keepsAccount: returns whether to keep the account with this name.
     package func restored(
         _ founding: Founding,
         backupDate: UInt64,
+        members: [Restoration.Predecessor] = [],
         keepsAccount: (String) -> Bool = { _ in true }
     ) -> LeaseState {
         var new = LeaseState(founding, after: self, backupDate: backupDate)
+        new.restoration = Restoration(of: self, backupDate: backupDate, members: members)
         for (key, entities) in self.table.pins { new.table.setPins(entities, of: key) }
         for (key, lease) in self.allLeases where key.namespace != LeaseNamespace.session {
             new.lastToken.rawValue += 1

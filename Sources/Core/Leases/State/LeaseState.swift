@@ -21,6 +21,8 @@ package struct LeaseState: Sendable {
     package internal(set) var history = LeaseHistory()
     package internal(set) var accounts = AccountTable()
     var removedModels = RemovedModels()
+    /// Nil unless the cluster was restored from a backup.
+    package internal(set) var restoration: Restoration?
     /// A number that differs between clusters. A client that watches leases gets its cursor as a log index plus this
     /// number. So a cursor from an earlier cluster is not mistaken for a position in this cluster.
     package internal(set) var cursorBase: UInt64 = 0

@@ -82,7 +82,8 @@ extension LeaseState {
         case .pin(let key, let entity):
             return self.pins(key).contains(where: entity.hasSameBytes)
                 ? .zero : Usage(pins: 1, bytes: Usage.bytes(of: key, entity))
-        case .extend, .revoke, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel: return .zero
+        case .extend, .revoke, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel, .changeRestoration:
+            return .zero
         }
     }
 }
