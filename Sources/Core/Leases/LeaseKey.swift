@@ -1,3 +1,5 @@
+import HoldfastFormats
+
 /// Identifies a lease. Keys are sorted by namespace, then by model, and then by name.
 package struct LeaseKey: Hashable, Sendable {
     /// The kind of lease, for example `lease` or `application-leadership`.

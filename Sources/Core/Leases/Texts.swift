@@ -2,6 +2,7 @@
 // which can change between versions of Swift. Replicas with different versions could then get different results.
 
 import Glibc
+import HoldfastFormats
 
 extension String {
     /// Calls `body` with the UTF-8 bytes. Copies them only if they are not stored contiguously.
@@ -44,53 +45,15 @@ extension UnsafeRawBufferPointer {
         return order == 0 ? self.count - other.count : Int(order)
     }
 
-    /// Returns the `end % 8` bytes before the offset `end` as a big-endian number.
-    @inline(__always)
-    func partialWord(before end: Int) -> UInt64 {
-        guard end >= 8 else { return self[..<end].reduce(0) { $0 << 8 | UInt64($1) } }
-        let word = UInt64(bigEndian: self.loadUnaligned(fromByteOffset: end - 8, as: UInt64.self))
-        return word & (1 &<< UInt64(truncatingIfNeeded: 8 * (end & 7)) - 1)
-    }
-
     func hasPrefix(_ prefix: UnsafeRawBufferPointer) -> Bool {
         self.count >= prefix.count
             && UnsafeRawBufferPointer(rebasing: self[..<prefix.count]).compareBytes(with: prefix) == 0
     }
 }
 
-/// A 64-bit hash that is the same in every process and on every machine. Use it for values that are stored or must be
-/// the same on all replicas, such as fingerprints and checksums.
-///
-/// Do not use it for hash tables. Clients could choose many texts with the same hash, which would make the tables slow.
-package struct StableHash: Hashable, Sendable {
-    private var state: UInt64 = 0x9e37_79b9_7f4a_7c15
-
-    package init() {}
-
-    package mutating func combine(_ word: UInt64) {
-        let rotated = (self.state << 23) | (self.state >> 41)
-        self.state = (rotated ^ word) &* 0xd6e8_feb8_6659_fd93
-    }
-
-    /// Adds the bytes and their count to the hash.
-    mutating func combine(bytes: UnsafeRawBufferPointer) {
-        var offset = 0
-        while bytes.count - offset >= 8 {
-            self.combine(UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: offset, as: UInt64.self)))
-            offset += 8
-        }
-        self.combine(bytes.partialWord(before: bytes.count))
-        self.combine(UInt64(bytes.count))
-    }
-
-    package mutating func combine(_ text: String) {
+extension StableHash {
+    mutating func combine(_ text: String) {
         text.withBytes { self.combine(bytes: $0) }
-    }
-
-    package var value: UInt64 {
-        var mixed = self.state
-        mixed = (mixed ^ (mixed >> 32)) &* 0xd6e8_feb8_6659_fd93
-        return mixed ^ (mixed >> 32)
     }
 }
 

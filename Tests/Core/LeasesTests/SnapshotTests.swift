@@ -1,3 +1,4 @@
+import HoldfastFormats
 import Testing
 
 @testable import HoldfastLeases
