@@ -220,6 +220,7 @@ let package = Package(
         library("Sources/Support/APIMessages"),
         library("Sources/Support/ExternalPrograms"),
         library("Sources/Support/Formats"),
+        library("Sources/Support/Backups", ["HoldfastAPIMessages", "HoldfastFormats"]),
         library("Sources/Support/Fairness", [deque, heap]),
         library("Sources/Support/CommandLineSupport", [argumentParser]),
         library("Sources/Support/JSON", [nioCore]),
@@ -330,7 +331,7 @@ let package = Package(
             "Sources/Controller/HoldfastResources",
             [
                 "HoldfastAPIMessages", "HoldfastClusterIdentity", "HoldfastConsensus", "DependencyEngine",
-                "HoldfastFlowControl", "HoldfastJSON", "HoldfastLeases",
+                "HoldfastFlowControl", "HoldfastFormats", "HoldfastJSON", "HoldfastLeases",
                 "HoldfastPeerLink", "HoldfastTiming", nioCore,
             ]
         ),
@@ -348,8 +349,7 @@ let package = Package(
         library(
             "Sources/Controller/HoldfastController",
             [
-                "HoldfastSettings",
-                "HoldfastFormats", "HoldfastExternalPrograms",
+                "HoldfastSettings", "HoldfastAPIMessages", "HoldfastBackups", "HoldfastExternalPrograms",
                 "ControllerServices", "HoldfastAPIServerManifold", "HoldfastClusterIdentity", "HoldfastConsensus",
                 "HoldfastCommandLineSupport", "HoldfastDataDirectoryManifold",
                 "DependencyEngine", "DependencyEngineTools", "EnginePlugins", "HoldfastGlobalClockUpdaterManifold",
@@ -420,7 +420,7 @@ let package = Package(
         library(
             "Sources/Programs/HoldfastCommand",
             [
-                "HoldfastFormats", "HoldfastExternalPrograms",
+                "HoldfastBackups", "HoldfastExternalPrograms",
                 "HoldfastAPIMessages", "HoldfastAgentCommands", "HoldfastCommandLineSupport", "HoldfastCProcess",
                 "HoldfastClient", "HoldfastProcesses", "HoldfastJSON", "HoldfastRPC",
                 "HoldfastSystemd", argumentParser, nioCore, nioPosix,
@@ -507,7 +507,7 @@ let testTargets: [Target] = [
         "ControllerTests",
         in: "Controller",
         [
-            "HoldfastClusterIdentity", "HoldfastConsensus", "HoldfastLogStore", "HoldfastPeerLink",
+            "HoldfastBackups", "HoldfastClusterIdentity", "HoldfastConsensus", "HoldfastLogStore", "HoldfastPeerLink",
             "HoldfastPeerTesting", "DependencyEngine", "EnginePlugins", logging, nioCore, nioEmbedded, nioPosix,
             nioSSL,
         ],

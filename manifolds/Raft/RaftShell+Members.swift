@@ -160,9 +160,9 @@ struct RaftAdministrator: RaftAdministration {
         }
         guard let (state, entries, index, term) = copy else { return nil }
         return try? await self.snapshots.runIfActive {
-            var snapshot = state.encodedSnapshot()
+            var state = state
             if !entries.isEmpty {
-                var latest = try LeaseState(decoding: snapshot)
+                var latest = try LeaseState(decoding: state.encodedSnapshot())
                 // Skip entries that cannot be decoded, so that the others can still be recovered.
                 for (position, var entry) in zip((index + 1 - LogIndex(entries.count))..., entries)
                 where entry.kind == .command {
@@ -174,9 +174,9 @@ struct RaftAdministrator: RaftAdministration {
                     }
                     _ = try? latest.apply(entry: entry.payload, answering: false)
                 }
-                snapshot = latest.encodedSnapshot()
+                state = latest.frozen
             }
-            return StateBackup(snapshot: snapshot, index: index, term: term)
+            return StateBackup(state, members: self.identity.controllers, index: index, term: term)
         }
     }
 

@@ -1,8 +1,9 @@
 import DependencyEngine
 import FoundationEssentials
 import Glibc
+import HoldfastAPIMessages
+import HoldfastBackups
 import HoldfastClusterIdentity
-import HoldfastFormats
 import HoldfastLeases
 import HoldfastResources
 import HoldfastUtilities
@@ -13,21 +14,26 @@ struct Backup {
     let state: LeaseState
 
     /// Reads the file. Blocks the calling thread.
-    init(path: String) throws {
+    init(path: String) throws { try self.init(Self.map(path), name: path) }
+
+    static func map(_ path: String) throws(ConfigurationError) -> Data {
         guard let file = try? Data(contentsOf: URL(filePath: path), options: .alwaysMapped) else {
             throw ConfigurationError("\(path) cannot be read: check the path, and let user \(geteuid()) read the file")
         }
-        guard file.count <= 1 << 30, let header = BackupHeader(file) else {
-            throw ConfigurationError("\(path) is not a backup: name a file that 'holdfast backup' has written")
-        }
-        self.header = header
+        return file
+    }
+
+    /// - Parameter name: the file's name in errors.
+    init(_ contents: Data, name: String) throws {
+        let file = try BackupFile(decoding: contents, name: name)
+        self.header = file.header
         do {
-            self.state = try file.dropFirst(header.line.utf8.count).withUnsafeBytes(LeaseState.init(decodingInPlace:))
+            self.state = try file.snapshot.withUnsafeBytes(LeaseState.init(decodingInPlace:))
         } catch let error as LeaseCodecError {
             let remedy =
                 error.code == .unknownVersion
                 ? "restore it with the release that wrote it, and then upgrade" : "use another backup"
-            throw ConfigurationError("\(path) cannot be restored (\(error)): \(remedy)")
+            throw ConfigurationError("\(name) cannot be restored (\(error)): \(remedy)")
         }
     }
 
@@ -46,8 +52,11 @@ struct Backup {
             )
         }
         let founding = Founding(date: now, tokensAbove: tokensAbove, salt: .random(in: .min ... .max))
+        let members = (self.header.origin?.members ?? []).map {
+            Restoration.Predecessor(address: $0.address, peerAddress: $0.peerAddress)
+        }
         // Leave out the internal accounts that cannot log in; see `reservedAccountPrefix`.
-        return self.state.restored(founding, backupDate: time) {
+        return self.state.restored(founding, backupDate: time, members: members) {
             (keepsAdministrator || $0 != ClusterBootstrap.administrator) && !$0.hasPrefix(reservedAccountPrefix)
         }
     }

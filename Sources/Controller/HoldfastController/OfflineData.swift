@@ -2,9 +2,10 @@ import DependencyEngine
 import EngineAgent
 import FoundationEssentials
 import Glibc
+import HoldfastAPIMessages
+import HoldfastBackups
 import HoldfastClusterIdentity
 import HoldfastConsensus
-import HoldfastFormats
 import HoldfastLeases
 import HoldfastLogStore
 import HoldfastRaftManifold
@@ -72,21 +73,17 @@ extension ControllerConfiguration {
                     "nothing can be read from \(copy.raftLog): try another controller, restore a backup, or bootstrap a new cluster"
                 )
             }
-            let header = BackupHeader(model: model, seconds: UInt64(max(Date().timeIntervalSince1970, 0)))
-            do {
-                try Data(header.line.utf8 + state.encodedSnapshot()).write(
-                    to: URL(filePath: file),
-                    options: .withoutOverwriting
-                )
-            } catch {
-                throw ConfigurationError(
-                    "cannot write \(file): name a file that does not exist yet, in a writable directory"
-                )
-            }
+            let header = BackupHeader(
+                model: model,
+                seconds: UInt64(max(Date().timeIntervalSince1970, 0)),
+                origin: BackupOrigin(of: state.frozen, members: cluster?.controllers ?? [])
+            )
+            // A salvaged state can lack older changes too, so any backup may have more.
+            try BackupFile(header: header, snapshot: Data(state.encodedSnapshot())).save(to: file) { _ in "a backup" }
             return """
                 wrote \(file) from \(snapshot == nil ? "no" : "the") snapshot and \(applied) log entries \
                 (leases: \(state.count), global time: \(state.globalTime.milliseconds) ms). \
-                It can lack leases, pins and changes of accounts. Continue with 'holdfastd restore'
+                It can lack leases, pins and changes of accounts. Continue with 'Restore a backup' in backups.md
                 """
         }
     }

@@ -158,16 +158,3 @@ package enum AdministrationError: Error, Sendable, Hashable {
     /// The change may or may not be applied.
     case unknown
 }
-
-/// An encoded `LeaseState`, with the index and the term of the last entry that it includes.
-package struct StateBackup: Sendable {
-    package var snapshot: [UInt8]
-    package var index: UInt64
-    package var term: UInt64
-
-    package init(snapshot: [UInt8], index: UInt64, term: UInt64) {
-        self.snapshot = snapshot
-        self.index = index
-        self.term = term
-    }
-}

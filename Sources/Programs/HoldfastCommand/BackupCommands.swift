@@ -1,10 +1,9 @@
 import ArgumentParser
 import FoundationEssentials
-import Glibc
 import HoldfastAPIMessages
+import HoldfastBackups
 import HoldfastClient
 import HoldfastCommandLineSupport
-import HoldfastFormats
 import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
@@ -14,12 +13,12 @@ struct BackupCommand: ClusterCommand {
         commandName: "backup",
         abstract: "Write the leases, pins and accounts of a running cluster to a file.",
         discussion: """
-            This requires the role admin. 'holdfastd restore FILE' creates a new cluster from the file. If only one controller has \
-            lost its disk, see 'Replace a lost disk' in maintenance.md instead.
+            This requires the role admin. To create a cluster from the file, see 'Restore a backup' in backups.md. If only one \
+            controller has lost its disk, see 'Replace a lost disk' in maintenance.md instead.
             """
     )
 
-    @Argument(help: "The file to write. An earlier backup is replaced.")
+    @Argument(help: "The file to write. An older backup of the same cluster is replaced.")
     var file: String
 
     @OptionGroup var output: OutputOptions
@@ -72,17 +71,15 @@ struct RecoverCommand: ClusterCommand {
             guard let newest = backups.max(by: { ($0.term, $0.index) < ($1.term, $1.index) }) else {
                 throw CommandError("no controller has a state: start those that are left, or restore a backup")
             }
+            try await newest.save(to: self.file, self.output)
             Terminal.printError(
                 """
                 the newest state is that of \(newest.connection.address), up to entry \(newest.index). What may be lost: the missing \
                 controllers can have granted and extended leases, and changed pins and accounts, after that entry. So a lease may \
                 have a holder that this state does not know, and a revoked token may work again.
-                Next, stop all holders and all controllers. Then restore \(self.file); see 'After the loss of a majority' in backups.md.
-                With the secret, reuse the address \(newest.connection.address) and its peer address, with the same spelling, \
-                so that a lost controller that returns stops as soon as it reaches that address
+                Next, restore \(self.file); see 'Restore a backup' in backups.md
                 """
             )
-            try await newest.save(to: self.file, self.output)
         }
         return ExitStatus.success
     }
@@ -92,9 +89,10 @@ struct RecoverCommand: ClusterCommand {
 private struct RemoteBackup {
     let connection: ControllerConnection
     private let description: CreatedBackup
+    private let isLocal: Bool
 
     init(on connection: ControllerConnection, isLocal: Bool) async throws {
-        self.connection = connection
+        (self.connection, self.isLocal) = (connection, isLocal)
         self.description = try await connection.call(API.createBackup, BackupRequest(local: isLocal))
     }
 
@@ -112,10 +110,12 @@ private struct RemoteBackup {
         }
         let header = BackupHeader(
             model: self.description.model,
-            seconds: UInt64(max(Date().timeIntervalSince1970, 0))
+            seconds: UInt64(max(Date().timeIntervalSince1970, 0)),
+            origin: self.description.origin
         )
-        umask(0o077)
-        try writeDurably(Data(header.line.utf8) + snapshot, to: path)
+        try BackupFile(header: header, snapshot: snapshot).save(to: path) {
+            header.objection(toReplacing: $0, isCurrent: !self.isLocal)
+        }
         try output.print(
             ["file": .string(path), "index": .int(Int64(clamping: self.index)), "bytes": .int(Int64(snapshot.count))],
             text: "wrote the state up to entry \(self.index) to \(path)"
@@ -125,22 +125,5 @@ private struct RemoteBackup {
 
 private func checkBackupPath(_ path: String) throws {
     try checkWritable(path)
-    guard access(path, F_OK) == 0 else { return }
-    guard let old = try? Data(contentsOf: URL(filePath: path), options: .alwaysMapped),
-        old.isEmpty || BackupHeader(old) != nil
-    else {
-        throw CommandError("\(path) exists and is not a backup: choose another file")
-    }
-}
-
-/// Replaces a file, and returns when the new one is on the disk. After an error, an existing file is unchanged.
-func writeDurably(_ data: Data, to path: String) throws {
-    // An atomic write synchronizes the new file before it renames it.
-    do { try data.write(to: URL(filePath: path), options: .atomic) } catch {
-        throw CommandError("cannot write \(path): check the free space and the permissions")
-    }
-    chmod(path, 0o600)
-    let directory = open(URL(filePath: path).deletingLastPathComponent().path, O_RDONLY | O_CLOEXEC)
-    defer { close(directory) }
-    guard fsync(directory) == 0 else { throw CommandError("cannot write \(path) to the disk", errno: errno) }
+    try BackupFile.existingHeader(at: path)
 }

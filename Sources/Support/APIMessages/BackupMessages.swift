@@ -19,12 +19,49 @@ package struct CreatedBackup: Codable, Sendable, Hashable {
     package var term: UInt64
     /// The UUID of the cluster's first model.
     package var model: String
+    /// Nil until the cluster has switched to the formats that include it.
+    package var origin: BackupOrigin?
 
-    package init(bytes: Int, index: UInt64, term: UInt64, model: String) {
+    package init(bytes: Int, index: UInt64, term: UInt64, model: String, origin: BackupOrigin?) {
         self.bytes = bytes
         self.index = index
         self.term = term
         self.model = model
+        self.origin = origin
+    }
+}
+
+/// Where the state in a backup comes from. Backups store this type, so change it only with their format.
+package struct BackupOrigin: Codable, Sendable, Hashable {
+    /// Identifies a state among all states of clusters with the same first model.
+    package struct Position: Codable, Sendable, Hashable {
+        /// Differs between a cluster and those that were restored from it.
+        package var cluster: String
+        /// The global time, in milliseconds.
+        package var time: UInt64
+
+        package init(cluster: String, time: UInt64) { (self.cluster, self.time) = (cluster, time) }
+    }
+
+    /// The backup from which a cluster was restored.
+    package struct Source: Codable, Sendable, Hashable {
+        package var position: Position
+        /// When that backup was made, in seconds since 1970.
+        package var seconds: UInt64
+        /// Whether an operator has opened the restored cluster.
+        package var opened: Bool
+
+        package init(position: Position, seconds: UInt64, opened: Bool) {
+            (self.position, self.seconds, self.opened) = (position, seconds, opened)
+        }
+    }
+
+    package var position: Position
+    package var members: [MemberAddress]
+    package var source: Source?
+
+    package init(position: Position, members: [MemberAddress], source: Source? = nil) {
+        (self.position, self.members, self.source) = (position, members, source)
     }
 }
 

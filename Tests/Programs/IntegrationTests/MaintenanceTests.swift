@@ -1,7 +1,7 @@
 import Foundation
+import HoldfastBackups
 import HoldfastClient
 import HoldfastClusterIdentity
-import HoldfastFormats
 import HoldfastJSON
 import HoldfastMetricsClient
 import HoldfastRPC
@@ -371,11 +371,10 @@ extension TestCluster {
         try await cluster.leader()
         let file = URL(filePath: "\(cluster.directory)/backup")
         try await cluster.succeed("backup", file.path)
-        let data = try Data(contentsOf: file)
-        let header = try #require(BackupHeader(data))
-        let later = BackupHeader(model: header.model, seconds: header.seconds + 86_400)
-        try (Data(later.line.utf8) + data.dropFirst(header.line.utf8.count)).write(to: file)
-        for (above, status) in [(0, 1), (1 << 51, 0)] as [(Int, Int32)] {
+        var backup = try BackupFile(decoding: Data(contentsOf: file), name: "backup")
+        backup.header.seconds += 86_400
+        try backup.encoded().write(to: file)
+        for (above, status) in [(0, 1), ((1 << 52) - 1, 0)] as [(Int, Int32)] {
             let result = try await cluster.holdfastd(
                 "restore",
                 file.path,

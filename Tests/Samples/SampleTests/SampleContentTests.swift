@@ -1,4 +1,6 @@
 import Foundation
+import HoldfastAPIMessages
+import HoldfastBackups
 import HoldfastClient
 import HoldfastConsensus
 import HoldfastFormats
@@ -78,6 +80,18 @@ import Testing
         let backup = try Backup(path: sample.path("backup"))
         var contents = Contents()
         contents.add("backup of model \(backup.header.model) at \(backup.header.seconds)")
+        if let origin = backup.header.origin {
+            contents.add("state of \(origin.position.cluster) at time \(origin.position.time)")
+            for member in origin.members {
+                contents.add("member \(member.id)=\(member.address),\(member.peerAddress ?? "")")
+            }
+            if let source = origin.source {
+                let position = source.position
+                contents.add(
+                    "from \(position.cluster) at time \(position.time), date \(source.seconds), opened \(source.opened)"
+                )
+            }
+        }
         contents.add(backup.state)
         try sample.expect(contents.lines, equal: "backup")
     }

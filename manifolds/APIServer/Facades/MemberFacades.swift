@@ -70,7 +70,8 @@ extension Facade {
                     bytes: backup.snapshot.count,
                     index: backup.index,
                     term: backup.term,
-                    model: call.services.identity.model
+                    model: call.services.identity.model,
+                    origin: backup.origin
                 )
             },
             .task(API.readBackup, kind: .scan) { call, request async throws(RPCFailure) in

@@ -262,6 +262,10 @@ package struct FrozenState: Sendable {
     }
 
     package var accounts: AccountTable { self.state.accounts }
+    package var formats: FormatSet { self.state.formats }
+    package var cursorBase: UInt64 { self.state.cursorBase }
+    package var globalTime: GlobalTime { self.state.globalTime }
+    package var restoration: Restoration? { self.state.restoration }
 
     /// Returns the entities that pin a lease; see `LeaseState.pins`.
     package func pins(_ key: LeaseKey) -> [String] { self.state.pins(key) }

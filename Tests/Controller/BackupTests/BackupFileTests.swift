@@ -1,0 +1,101 @@
+import Foundation
+import HoldfastAPIMessages
+import HoldfastBackups
+import Testing
+
+@Suite struct BackupFileTests {
+    private static let model = String(repeating: "m", count: 36)
+
+    private static func header(_ cluster: String?, time: UInt64, from source: BackupOrigin.Source? = nil)
+        -> BackupHeader
+    {
+        let members = [MemberAddress(id: 1, address: "a:1", peerAddress: "a:2")]
+        let origin = cluster.map {
+            BackupOrigin(position: .init(cluster: $0, time: time), members: members, source: source)
+        }
+        return BackupHeader(model: Self.model, seconds: time, origin: origin)
+    }
+
+    private static func successor(opened: Bool) -> BackupHeader {
+        Self.header("b", time: 90, from: .init(position: .init(cluster: "a", time: 5), seconds: 5, opened: opened))
+    }
+
+    private let backup = BackupFile(header: Self.header("a", time: 5), snapshot: Data("the state\nof a cluster".utf8))
+
+    @Test("no bit of a backup can change unnoticed, and nothing can be missing")
+    func checksum() throws {
+        let file = try self.backup.encoded()
+        let read = try BackupFile(decoding: file, name: "file")
+        #expect(read.header == self.backup.header && read.snapshot == self.backup.snapshot)
+        for index in file.indices {
+            #expect(throws: BackupError.self) { try BackupFile(decoding: file[..<index], name: "file") }
+            for bit in 0..<8 {
+                var changed = file
+                changed[index] ^= 1 << bit
+                #expect(throws: BackupError.self, "\(index), \(bit)") {
+                    try BackupFile(decoding: changed, name: "file")
+                }
+            }
+        }
+    }
+
+    @Test("a cluster that has not switched its formats gets the previous release's header")
+    func previousFormat() throws {
+        let file = try BackupFile(header: Self.header(nil, time: 5), snapshot: Data("state".utf8)).encoded()
+        #expect(file == Data("holdfast-backup 1 \(Self.model) 5\nstate".utf8))
+    }
+
+    @Test("a backup replaces only one that its state continues")
+    func replacing() {
+        var otherModel = Self.header("a", time: 1)
+        otherModel.model = "other"
+        let rows: [(old: BackupHeader, new: BackupHeader, isCurrent: Bool, objection: String?)] = [
+            (Self.header("a", time: 5), Self.header("a", time: 5), true, nil),
+            (Self.header("a", time: 5), Self.header("a", time: 6), false, nil),
+            (Self.header("a", time: 6), Self.header("a", time: 5), true, "newer"),
+            (otherModel, Self.header("a", time: 5), true, "another"),
+            (Self.header("a", time: 5), Self.successor(opened: true), true, nil),
+            (Self.header("a", time: 6), Self.successor(opened: true), true, "newer"),
+            (Self.header("a", time: 5), Self.successor(opened: false), true, "another"),
+            (Self.successor(opened: true), Self.header("a", time: 99), true, "another"),
+            (Self.header(nil, time: 5), Self.header(nil, time: 5), true, nil),
+            (Self.header(nil, time: 5), Self.header("a", time: 6), true, nil),
+            (Self.header(nil, time: 7), Self.header("a", time: 6), true, "newer"),
+            (Self.header(nil, time: 5), Self.header("a", time: 6), false, "may be newer"),
+            (Self.header(nil, time: 5), Self.successor(opened: true), true, nil),
+            (Self.header(nil, time: 6), Self.successor(opened: true), true, "newer"),
+            (Self.header(nil, time: 5), Self.successor(opened: false), true, "another"),
+            (Self.header("a", time: 5), Self.header(nil, time: 6), true, "newer"),
+        ]
+        for (number, row) in rows.enumerated() {
+            let objection = row.new.objection(toReplacing: row.old, isCurrent: row.isCurrent)
+            #expect(row.objection.map { objection?.contains($0) == true } ?? (objection == nil), "row \(number)")
+        }
+    }
+
+    @Test("saving follows symbolic links, and leaves every file that it refuses unchanged")
+    func saving() throws {
+        let folder = NSTemporaryDirectory() + "holdfast-\(UUID())"
+        try FileManager.default.createDirectory(atPath: "\(folder)/volume", withIntermediateDirectories: true)
+        defer { try? FileManager.default.removeItem(atPath: folder) }
+        let links = ["link": "volume/link", "volume/link": "../target", "loop": "loop", "unmounted": "nowhere/file"]
+        for (name, target) in links { symlink(target, "\(folder)/\(name)") }
+        var newer = self.backup
+        newer.header.seconds += 1
+        for backup in [self.backup, newer] {
+            try backup.save(to: "\(folder)/link") { _ in nil }
+            #expect(try BackupFile.existingHeader(at: "\(folder)/target") == backup.header)
+        }
+        #expect(throws: BackupError.self) { try self.backup.save(to: "\(folder)/link") { _ in "a newer backup" } }
+        #expect(try BackupFile.existingHeader(at: "\(folder)/target") == newer.header)
+
+        try Data("notes".utf8).write(to: URL(filePath: "\(folder)/notes"))
+        mkfifo("\(folder)/pipe", 0o600)
+        for name in ["loop", "unmounted", "notes", "pipe", "volume"] {
+            #expect(throws: BackupError.self, "\(name)") { try self.backup.save(to: "\(folder)/\(name)") { _ in nil } }
+        }
+        for (name, target) in links {
+            #expect(try FileManager.default.destinationOfSymbolicLink(atPath: "\(folder)/\(name)") == target)
+        }
+    }
+}
