@@ -359,7 +359,7 @@ let package = Package(
                 "HoldfastLeaderFlagManifold", "HoldfastLeaseManagerManifold", "HoldfastLeases", "HoldfastLogStore",
                 "HoldfastLeaseTransportManifold",
                 "HoldfastMetricsManifold", "HoldfastOperationHubManifold", "HoldfastClusterReportsManifold",
-                "HoldfastPeerLink", "HoldfastPeerLinksManifold",
+                "HoldfastPeerLink", "HoldfastPeerLinksManifold", "HoldfastSuccessionManifold",
                 "HoldfastPrometheus", "HoldfastRaftForwarderManifold", "HoldfastRaftManifold", "HoldfastJSON",
                 "HoldfastRPC", "HoldfastRPCServer", "EngineAgent",
                 "HoldfastSystemd", logging, metrics, nioCore, nioHTTP1, nioPosix, nioSSL,
@@ -379,6 +379,7 @@ let package = Package(
             ]
         ),
         manifold("LeaderFlag"),
+        manifold("Succession", ["HoldfastClusterIdentity", "HoldfastLeases", "HoldfastPeerLink"]),
         manifold("GlobalClockUpdater", ["HoldfastLeases"]),
         manifold("LeaseManager", ["HoldfastFlowControl", "HoldfastLeases", deque, nioCore, nioPosix]),
         manifold(

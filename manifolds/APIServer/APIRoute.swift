@@ -1,6 +1,7 @@
 import DependencyEngine
 import HoldfastClusterIdentity
 import HoldfastDashboard
+import HoldfastLeases
 import HoldfastPeerLink
 import HoldfastRPCServer
 package import HoldfastResources
@@ -54,7 +55,7 @@ struct APIRouter: Sendable {
         switch request.path {
         case "/metrics" where !self.servesMetrics:
             return .respond(HTTPResponse(.notFound, "the metrics have their own port"))
-        case PeerLinks.path, Enrolment.path: return self.routePeer(request)
+        case PeerLinks.path, Enrolment.path, Succession.path: return self.routePeer(request)
         case _ where HTTPCall.methods[request.path] != nil: return self.session(.http, RouteDecision.http)
         default: return self.routeMonitoring(request)
         }
@@ -104,6 +105,7 @@ struct APIRouter: Sendable {
                 as: self.services.identity
             )
         }
+        if request.path == Succession.path { return self.services.answerSuccessor(request) }
         guard request.path == PeerLinks.path else {
             return .respond(HTTPResponse(.notFound, "this port is only for controllers"))
         }
@@ -120,7 +122,11 @@ struct APIRouter: Sendable {
             var headers = HTTPHeaders()
             if case .refused(let refusal?) = error.code { headers.add(name: Refusal.header, value: refusal.rawValue) }
             // The caller may belong to the cluster that this one has replaced.
-            if let text = identity.introduction?.text { headers.add(name: Succession.Introduction.header, value: text) }
+            if self.services.raft.current?.read({ $0.closed != .untilOpened }) == true,
+                let text = identity.introduction(for: identity.ownAddresses)?.text
+            {
+                headers.add(name: Succession.Introduction.header, value: text)
+            }
             return .respond(HTTPResponse(.forbidden, error.message, headers: headers))
         }
         guard peer != identity.id else {

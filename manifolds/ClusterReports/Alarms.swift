@@ -1,6 +1,7 @@
 import DependencyEngine
 import HoldfastAPIMessages
 import HoldfastConsensus
+import HoldfastLeases
 import HoldfastResources
 import HoldfastUtilities
 
@@ -96,6 +97,18 @@ extension ClusterView {
                     text: "Controller \(self.id) knows of no leader. Without one, nobody can claim or extend a lease.",
                     remedy:
                         "Start a majority of the controllers, and check that they can reach each other. Other alarms may name the cause."
+                )
+            )
+        }
+        if let closed = self.leader?.report?.closed {
+            alarms.append(
+                Alarm(
+                    alert: "ClusterClosed",
+                    isCritical: closed == .untilOpened,
+                    text: "The cluster was restored, and grants no leases yet.",
+                    remedy: closed == .untilOpened
+                        ? "Unless this is only a practice, run 'holdfast cluster open --wait TIME'."
+                        : "It waits until the old holders have stopped. 'holdfast status' shows how long."
                 )
             )
         }

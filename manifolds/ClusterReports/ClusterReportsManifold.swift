@@ -3,6 +3,7 @@ import FoundationEssentials
 import HoldfastAPIMessages
 import HoldfastClusterIdentity
 import HoldfastJSON
+import HoldfastLeases
 import HoldfastPeerLink
 import HoldfastRPC
 import HoldfastResources
@@ -26,7 +27,10 @@ extension Manifold {
         ) { identity, links, raft, leases, api, health in
             ClusterReportsWorker(identity: identity, links: links, workers: workers) {
                 var report = ControllerReport(version: programVersion, date: Date().timeIntervalSince1970)
-                if let raft = raft.current { report.add(raft.statistics) }
+                if let raft = raft.current {
+                    report.add(raft.statistics)
+                    report.closed = raft.read { $0.closed }
+                }
                 report.add(ControllerHealth(raft: raft.current, monitor: health.current))
                 if let leases = leases.current { report.totals.add(leases.statistics) }
                 let calls = api.current?.statistics

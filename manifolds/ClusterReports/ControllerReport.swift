@@ -37,6 +37,8 @@ struct ControllerReport: Sendable, Codable, Equatable {
     var isCaughtUp: Bool?
     var isStable: Bool?
     var links: [LinkStatus]?
+    /// Why a restored cluster grants nothing yet.
+    var closed: Closed?
     var digest: StateDigest?
     var availableBytes: UInt64?
     /// When the certificate expires, in seconds since 1970.

@@ -302,6 +302,7 @@ extension RaftOptions {
             transferTimeout: Milliseconds(clamping: self.handoverTimeout.wholeMilliseconds)
         )
         options.servesAlone = self.servesAlone
+        options.pauseAfterRestart = Milliseconds(Succession.pauseAfterRestart.wholeMilliseconds)
         return options
     }
 }

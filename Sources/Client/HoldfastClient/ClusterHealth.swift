@@ -14,6 +14,7 @@ extension [ControllerStatus] {
             return "no leader answers: start a majority of the controllers, and check the network. If a majority is "
                 + "lost for good, see 'holdfast cluster recover --help'"
         }
+        if let closed = self.closed { return closed }
         // Choose the statuses that show whether the cluster can serve. A follower's status shows a broken leader only
         // if the leader sends health reports. If the leader sends none (`missingLinks` is nil), use only the leader's
         // own status.
@@ -22,6 +23,9 @@ extension [ControllerStatus] {
         let cause = leader.problem ?? "it is not ready"
         return "the cluster cannot grant leases: repair the leader \(leader.address), because \(cause)"
     }
+
+    /// Why a restored cluster grants nothing yet, according to the newest replica.
+    private var closed: String? { self.max { $0.appliedIndex ?? 0 < $1.appliedIndex ?? 0 }?.closed }
 
     /// A message that lists the addresses of each cluster, if the controllers belong to more than one cluster. Nil
     /// otherwise.
@@ -44,6 +48,7 @@ extension [ControllerStatus] {
 
     private func contradict(_ alarm: AlarmSummary) -> Bool {
         if alarm.alert == "HoldfastNoLeader" { return self.leader != nil }
+        if alarm.alert == "ClusterClosed" { return self.closed == nil }
         guard let status = self.first(where: { $0.id != nil && $0.id == alarm.controller }) else { return false }
         let isHealthy = status.isReachable && status.problem == nil
         switch alarm.alert {

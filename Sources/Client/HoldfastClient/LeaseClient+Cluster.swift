@@ -49,6 +49,8 @@ public struct ControllerStatus: Sendable, Hashable {
     var standbys: [UInt64] = []
     /// The alarms of the whole cluster, as this controller sees them. `nil` if it has not reported them.
     var alarms: [AlarmSummary]?
+    /// Why a restored cluster grants nothing yet, according to this controller's replica.
+    var closed: String?
     /// Whether the controller has refused the client's account or token.
     var hasRefusedLogin = false
 
@@ -89,6 +91,7 @@ public struct ControllerStatus: Sendable, Hashable {
         self.isStable = status.isStable
         self.standbys = status.standbys ?? []
         self.alarms = status.alarms
+        self.closed = status.closed
         self.missingLinks = status.links.map(Self.missing)
         self.reports = (status.reports ?? []).map(ControllerStatus.init)
         for member in status.controllers { self.memberIDs[member.address] = member.id }

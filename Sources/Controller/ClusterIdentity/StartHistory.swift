@@ -73,6 +73,8 @@ package final class StartHistory: Sendable {
 
     private let path: String
     private let state: Locked<State>
+    /// Held during a write, so that an older history cannot replace a newer one.
+    private let saving = Locked(())
 
     /// Reads the history from a file, which may be missing. Then records that the controller has started again, and
     /// saves the file.
@@ -158,6 +160,10 @@ package final class StartHistory: Sendable {
     ///
     /// - Throws: an error with the code `refused` if this controller must not run.
     package func save() throws(IdentityError) {
+        try self.saving.withLock { _ throws(IdentityError) in try self.write() }
+    }
+
+    private func write() throws(IdentityError) {
         let (stored, saved) = self.state.withLock { ($0.stored, $0.saved) }
         do {
             if stored != saved {
@@ -174,6 +180,12 @@ package final class StartHistory: Sendable {
             }
         }
         if let error = stored.error { throw error }
+    }
+
+    /// Saves the history, and returns whether the file now keeps this controller from running. Blocks the calling thread.
+    package func saveRefusal() -> Bool {
+        try? self.save()
+        return self.state.withLock { $0.saved?.refusal != nil }
     }
 
     private func change<Value: Sendable>(_ body: (inout State) -> Value) -> Value {

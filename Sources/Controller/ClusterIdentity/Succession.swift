@@ -1,19 +1,30 @@
 import FoundationEssentials
 import HoldfastUtilities
+package import NIOSSL
 
 /// Detects that a restored cluster has replaced this controller's cluster.
 ///
 /// A cluster replaces another one if it has the same authority and the same first model, and was founded later. TLS
 /// checks the authority. `LeaseState.cursorBase` shows the order of the foundings.
+///
+/// A restored cluster introduces itself only after an operator has opened it: to each controller of another cluster
+/// that dials it, and to the members that its backup names, which it calls at `path`.
 package struct Succession: Sendable {
-    /// What a controller says about itself when it rejects a controller of another cluster.
+    package static let path = "/succession"
+    /// How often a restored cluster calls the old controllers.
+    package static let callInterval = Duration.seconds(1)
+    /// How long a restarted controller waits for such a call before it starts an election.
+    package static let pauseAfterRestart = Self.callInterval * 2
+
+    /// What a controller says about itself to a controller of another cluster.
     package struct Introduction: Sendable, Hashable, Codable {
         /// The header that contains `text`.
         package static let header = "holdfast-cluster"
 
         package var model: String
         package var cursorBase: UInt64
-        /// The addresses that the controller has as a member.
+        /// The addresses at which the connection is meant to end: in an answer those of the controller itself, and in a
+        /// call that of the old member.
         package var addresses: [String]
 
         package init(model: String, cursorBase: UInt64, addresses: [String]) {
@@ -36,10 +47,9 @@ package struct Succession: Sendable {
 
     package init(model: String) { self.model = model }
 
-    /// Records the controller that has answered at `address`, which is the address of a member.
+    /// Records the controller at the other end of a connection to `address`, which is the address of a member.
     ///
-    /// The controller counts only if that is its own address too. Otherwise stale DNS could lead to a cluster that was
-    /// restored for practice.
+    /// The controller counts only if it names that address too. Otherwise stale DNS could lead to another cluster.
     package mutating func found(_ other: Introduction, at address: String) {
         guard other.model == self.model, other.addresses.contains(address) else { return }
         self.latestFound = max(self.latestFound, other.cursorBase)
@@ -49,21 +59,32 @@ package struct Succession: Sendable {
 }
 
 extension ControllerIdentity {
-    /// Nil until this controller knows when its cluster was founded.
-    package var introduction: Succession.Introduction? {
-        guard let cursorBase = self.succession.withLock({ $0.cursorBase }),
-            let own = self.controllers.first(where: { $0.id == self.id })
-        else { return nil }
-        let addresses = [own.address, own.peerAddress].compactMap(\.self)
-        return Succession.Introduction(model: self.model, cursorBase: cursorBase, addresses: addresses)
+    /// The addresses that this controller has as a member.
+    package var ownAddresses: [String] {
+        self.controllers.first { $0.id == self.id }.map { [$0.address, $0.peerAddress].compactMap(\.self) } ?? []
     }
 
-    /// Changes `succession`, and ends this controller for good if its cluster turns out to be replaced.
-    package func updateSuccession(_ change: (inout Succession) -> Void) {
+    /// Returns nil until this controller knows when its cluster was founded.
+    package func introduction(for addresses: [String]) -> Succession.Introduction? {
+        self.succession.withLock { $0.cursorBase }.map {
+            Succession.Introduction(model: self.model, cursorBase: $0, addresses: addresses)
+        }
+    }
+
+    /// Changes `succession`, and ends this controller for good if its cluster turns out to be replaced. Returns whether
+    /// it is.
+    @discardableResult
+    package func updateSuccession(_ change: (inout Succession) -> Void) -> Bool {
         let isReplaced = self.succession.withLock { succession in
             change(&succession)
             return succession.isReplaced
         }
         if isReplaced { self.starts?.refuse(.replaced, as: self.id) }
+        return isReplaced
+    }
+
+    /// Whether a certificate comes from an authority that this controller trusts, for whichever cluster.
+    package func sharesAuthority(with certificate: NIOSSLCertificate) -> Bool {
+        (try? Certificate(der: certificate.toDERBytes())).map(self.trustsIssuer) ?? false
     }
 }

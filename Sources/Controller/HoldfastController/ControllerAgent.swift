@@ -20,6 +20,7 @@ import HoldfastRaftForwarderManifold
 import HoldfastRaftManifold
 import HoldfastResources
 package import HoldfastSettings
+import HoldfastSuccessionManifold
 import HoldfastSystemd
 import HoldfastUtilities
 package import Logging
@@ -128,6 +129,7 @@ extension ControllerAgent {
             Manifold.computed(.leaseTransportKind, needs: settings.leaseTransport) { $0 }
             Manifold.leaseTransport()
             Manifold.leaseManager()
+            Manifold.succession()
             Manifold.apiServer(api)
             Manifold.metrics(registry: metrics, version: programVersion)
             Manifold.healthMonitor(

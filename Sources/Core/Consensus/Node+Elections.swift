@@ -36,6 +36,8 @@ struct ElectionState {
     /// The last term in which this node saw an entry being committed. The node counts each term between that term and
     /// the current one as a failed election.
     var workingTerm: Term
+    /// The node starts no election before this time; see `NodeOptions.pauseAfterRestart`.
+    var earliest: Milliseconds
     /// When each unfinished write of the term and vote began.
     var unsavedVotes: [Milliseconds] = []
     /// When the latest write of the term and vote ended.
@@ -94,7 +96,8 @@ extension Node {
             self.core.handle.expireElectionTimer()
         }
         guard now >= self.core.deadline else { return }
-        guard self.core.role == .leader || self.election.unsavedVotes.isEmpty else {
+        let isPaused = now < self.election.earliest && self.configuration.voters.count > 1
+        guard self.core.role == .leader || self.election.unsavedVotes.isEmpty && !isPaused else {
             return self.core.handle.delayElectionTimer(by: self.options.core.heartbeatInterval, now: now)
         }
         if self.options.core.preVote { self.core.handle.returnToPreVote() }

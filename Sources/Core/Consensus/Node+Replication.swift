@@ -8,6 +8,8 @@ extension Node {
         let isRemoved = peer.rawValue <= applied.lastID && applied[peer] == nil
         guard peer != self.server.id, !isRemoved, !self.ignoresMessages else { return }
         self.contacts[peer] = now
+        // A peer sends a message only if it has finished its own pause, or answers one that has.
+        self.election.earliest = 0
         guard !self.handleElectionMessage(message, from: peer, now: now) else { return }
         let server = Server(id: peer, address: "")
         switch message {

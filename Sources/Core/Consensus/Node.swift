@@ -114,7 +114,11 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
         self.machine = machine
         self.sizeInSnapshot = machine.size
         self.period = (now + options.quietPeriod, 0)
-        self.election = ElectionState(workingTerm: state.term)
+        // A new cluster begins in term 1.
+        self.election = ElectionState(
+            workingTerm: state.term,
+            earliest: state.term > 1 ? now + options.pauseAfterRestart : 0
+        )
         self.log = NodeLog(state)
         self.appliedIndex = state.snapshot?.index ?? 0
         self.dropsObsoleteLog = state.firstIndex != start.firstIndex

@@ -201,6 +201,9 @@ package struct NodeOptions: Sendable {
     /// cluster that will have several, so that it grants no leases before its peers have the log. If this controller
     /// lost its disk during that time, the peers would create a new cluster, and any granted leases would be lost.
     package var servesAlone = true
+    /// For how long a restarted node with peers starts no election, unless it hears from a leader or a candidate. A
+    /// cluster that has replaced this one can end the controller in that time.
+    package var pauseAfterRestart: Milliseconds = 0
     /// The node also takes a snapshot when it has applied this many bytes of entries since the last snapshot. If the
     /// last snapshot was larger than this value, the size of that snapshot is the limit instead.
     package var snapshotBytes: Int

@@ -15,7 +15,7 @@ struct ClusterGroup: AsyncParsableCommand {
             "To add or replace a controller, start it with the cluster's secret; see maintenance.md. All commands except can-stop require the role admin.",
         subcommands: [
             RemoveController.self, AllowController.self, TransferCommand.self,
-            CanStop.self, RecoverCommand.self, CertificatesCommand.self,
+            CanStop.self, RecoverCommand.self, OpenCommand.self, CertificatesCommand.self,
         ]
     )
 }
@@ -238,7 +238,7 @@ extension LeaseClient {
     /// Calls a method of the facade `Members`. If the call fails and certainly had no effect, repeats it for up to
     /// `memberChangeTimeout`.
     @discardableResult
-    fileprivate func callLeader<Parameters, Response>(
+    func callLeader<Parameters, Response>(
         _ method: APIMethod<Parameters, Response>,
         _ parameters: Parameters
     ) async throws

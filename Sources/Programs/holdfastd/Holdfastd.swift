@@ -128,43 +128,30 @@ struct BootstrapCommand: ParsableCommand {
 }
 
 struct RestoreCommand: ParsableCommand {
-    private static let warning = """
-        Before you restore, stop all programs that hold leases, and stop all old controllers for good. The backup does not know the \
-        leases that were granted after it was made. So the new cluster can grant a lease that an old holder still uses. \
-        Nothing needs to stop if you only test the backup at unused addresses; see 'Test a backup' in backups.md.
-        """
-
     static let configuration = CommandConfiguration(
         commandName: "restore",
-        abstract: "Create a new cluster from a backup.",
+        abstract: "Create a cluster with a new authority from a backup.",
         discussion: """
-            \(Self.warning)
-
             Writes the same files as 'holdfastd bootstrap'. The new cluster has the leases, pins and accounts of the backup, and \
-            larger fencing tokens than the old one. It has a new authority, so all clients need the new "ca-certificate". The \
-            administrator gets a new token.
+            grants nothing until 'holdfast cluster open'. All clients need its "ca-certificate", and the administrator gets a new token.
+
+            Because of its new authority, it cannot end the old controllers. If you have their secret, prefer 'holdfastd create --from'.
             """
     )
 
     @Argument(help: "The file from 'holdfast backup', 'holdfast cluster recover' or 'holdfastd salvage'.")
     var file: String
 
-    @Flag(help: "Confirm that the old controllers and all holders are stopped, or that this is only a test.")
+    @Flag(help: "Has no effect, because only 'holdfast cluster open' needs a confirmation.")
     var yes = false
 
     @OptionGroup var cluster: NewClusterOptions
 
     func run() throws {
-        Terminal.printError(
-            Self.warning
-                + (self.yes
-                    ? "\nYou have confirmed this with --yes."
-                    : "\nNothing was written. When they are stopped, add --yes.")
-        )
-        guard self.yes else { throw ExitCode(1) }
         try self.cluster.write(from: self.file)
         Terminal.printError(
-            "restored \(self.file) to \(self.cluster.directory). Start its controllers. Unless this is a test, give all clients the new \"ca-certificate\""
+            "restored \(self.file) to \(self.cluster.directory). Start its controllers. Unless this is a test, run "
+                + "'holdfast cluster open', and give all clients the new \"ca-certificate\""
         )
     }
 }
@@ -174,7 +161,7 @@ struct SalvageCommand: ParsableCommand {
         commandName: "salvage",
         abstract: "Write a backup from what a damaged data directory still contains.",
         discussion: """
-            Use this if no intact controller is left, and pass the backup to 'holdfastd restore'. The directory is not changed. If a \
+            Use this if no intact controller is left, and restore the backup. The directory is not changed. If a \
             majority is intact, see 'Replace a lost disk' in maintenance.md instead. If a minority is, use 'holdfast cluster recover'.
             """
     )

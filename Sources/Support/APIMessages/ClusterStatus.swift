@@ -31,6 +31,8 @@ package struct ClusterStatus: Codable, Sendable, Hashable {
     package var reports: [MemberReport]?
     /// The current problems of the whole cluster, limited to those that the caller's account may see.
     package var alarms: [AlarmSummary]?
+    /// Why a restored cluster grants nothing yet, with the next command.
+    package var closed: String?
 
     package init(
         id: UInt64,
@@ -51,7 +53,8 @@ package struct ClusterStatus: Codable, Sendable, Hashable {
         lastID: UInt64? = nil,
         links: [LinkStatus]? = nil,
         reports: [MemberReport]? = nil,
-        alarms: [AlarmSummary]? = nil
+        alarms: [AlarmSummary]? = nil,
+        closed: String? = nil
     ) {
         self.id = id
         self.address = address
@@ -72,10 +75,11 @@ package struct ClusterStatus: Codable, Sendable, Hashable {
         self.links = links
         self.reports = reports
         self.alarms = alarms
+        self.closed = closed
     }
 
     private enum CodingKeys: String, CodingKey {
-        case id, address, version, role, term, leader, problem, controllers, standbys, links, reports, alarms
+        case id, address, version, role, term, leader, problem, controllers, standbys, links, reports, alarms, closed
         case canServe = "can-serve"
         case clusterID = "cluster-id"
         case commitIndex = "commit-index"

@@ -147,33 +147,14 @@ extension TestCluster {
     func restore(_ backup: String) async throws {
         for name in ["1", "client.json"] { try FileManager.default.removeItem(atPath: "\(self.directory)/\(name)") }
         let controller = "1=\(self.controllers[0].address),\(self.controllers[0].peerAddress ?? "")"
-        #expect(
-            try await self.holdfastd("restore", backup, "--directory", self.directory, "--controller", controller) == 1
-        )
-        #expect(
-            try await self.holdfastd(
-                "restore",
-                self.clientFile,
-                "--yes",
-                "--directory",
-                self.directory,
-                "--controller",
-                controller
-            ) == 1
-        )
-        #expect(
-            try await self.holdfastd(
-                "restore",
-                backup,
-                "--yes",
-                "--directory",
-                self.directory,
-                "--controller",
-                controller
-            )
-                == 0
-        )
+        for (file, status) in [(self.clientFile, 1), (backup, 0)] as [(String, Int32)] {
+            let arguments = ["restore", file, "--directory", self.directory, "--controller", controller]
+            #expect(try await run(program("holdfastd"), arguments).status == status)
+        }
         try self.start(1)
+        try await eventually("it is open") {
+            try await self.holdfast("cluster", "open", "--wait=0s", "--yes").status == 0
+        }
         try await self.waitForVoters([1])
     }
 

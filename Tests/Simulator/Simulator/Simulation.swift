@@ -113,6 +113,7 @@ package final class Simulation {
         core.workarounds = options.workarounds
         var node = NodeOptions(core: core)
         node.core.installSnapshotTimeout = random.choose([200, 2_000])
+        node.pauseAfterRestart = 2_000
         node.snapshotThreshold = 4 + random.below(60)
         node.maximumUncommittedEntries = random.choose([16, 256])
         node.maximumMessageBytes = random.choose([256, 4096, 1 << 20])

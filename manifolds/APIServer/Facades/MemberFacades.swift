@@ -37,6 +37,7 @@ extension Facade {
                 if let address { _ = try? await call.setRemoved(true, at: address) }
                 return NoFields()
             },
+            .task(API.openCluster) { call, request async throws(RPCFailure) in try await call.open(request) },
             .task(API.transferLeadership) { call, request async throws(RPCFailure) in
                 try await call.changeMembers("transfer the leadership") { raft async throws(AdministrationError) in
                     try await raft.transferLeadership(to: request.id)

@@ -86,7 +86,8 @@ extension APIServices {
             lastID: identity.members.current.lastID,
             links: self.clusterReports?.current?.linkStatuses,
             reports: self.clusterReports?.current?.reports,
-            alarms: alarms
+            alarms: alarms,
+            closed: self.raft.current?.read { $0.closed }?.advice
         )
     }
 }

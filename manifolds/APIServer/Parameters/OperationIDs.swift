@@ -1,6 +1,7 @@
 import HoldfastJSON
 import HoldfastLeases
 import HoldfastRPC
+import HoldfastResources
 import Synchronization
 
 /// Generates the ids of operations that one client sent without an id. Thread-safe.
@@ -17,10 +18,6 @@ final class OperationIDs: Sendable {
 }
 
 extension OperationID {
-    static func random() -> OperationID {
-        OperationID(high: UInt64.random(in: .min ... .max), low: UInt64.random(in: .min ... .max))
-    }
-
     /// Reads an id of exactly 32 hexadecimal digits, in upper or lower case.
     init?(hexadecimal text: String) {
         var text = text

@@ -72,7 +72,7 @@ package struct Restoration: Sendable, Hashable {
 }
 
 /// Why a restored cluster grants nothing.
-package enum Closed: Sendable, Hashable {
+package enum Closed: Sendable, Hashable, Codable {
     case untilOpened
     case waiting(milliseconds: UInt64)
 

@@ -29,6 +29,7 @@ package enum UpgradeClient {
         ipAddresses: [String]? = nil,
         path: String,
         protocolName: String,
+        headers: [(String, String)] = [],
         tls: NIOSSLContext,
         serverName: String? = "juju-apiserver",
         group: any EventLoopGroup,
@@ -38,6 +39,7 @@ package enum UpgradeClient {
         let address = HostAndPort(host: host, port: port).description
         var head = HTTPRequestHead(version: .http1_1, method: .GET, uri: path)
         head.headers = ["host": address, "connection": "upgrade", "upgrade": protocolName]
+        head.headers.add(contentsOf: headers)
         var webSocket: NIOWebSocketClientUpgrader?
         if protocolName == "websocket" {
             // Use this upgrader only to create and check the headers of the WebSocket handshake. Its closure is never

@@ -1,0 +1,15 @@
+import HoldfastLeases
+
+extension Closed {
+    /// Tells operators why a restored cluster grants nothing, and what comes next.
+    package var advice: String {
+        switch self {
+        case .untilOpened:
+            "the cluster was restored, and is closed: to let it replace the old one, run 'holdfast cluster open --wait "
+                + "TIME' with the longest duration that any client uses"
+        case .waiting(let milliseconds):
+            "the restored cluster grants leases in \((milliseconds + 999) / 1_000) s, when its old holders have stopped: "
+                + "'holdfast cluster open --wait TIME' replaces this wait"
+        }
+    }
+}
