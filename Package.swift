@@ -402,7 +402,8 @@ let package = Package(
         manifold(
             "APIServer",
             [
-                "HoldfastAPIMessages", "HoldfastClusterIdentity", "HoldfastDashboard", "HoldfastFairness",
+                "HoldfastAPIMessages", "HoldfastBackups", "HoldfastClusterIdentity", "HoldfastDashboard",
+                "HoldfastFairness",
                 "HoldfastFormats", "HoldfastLeases", "HoldfastPeerLink", "HoldfastJSON", "HoldfastRPC",
                 "HoldfastRPCServer", deque, nioCore, nioHTTP1, nioPosix, nioSSL,
             ]

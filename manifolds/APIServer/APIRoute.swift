@@ -43,9 +43,6 @@ struct APIRouter: Sendable {
     let limits: SessionLimits
     /// False if the metrics have a port of their own.
     var servesMetrics = true
-    /// Returns whether this controller's settings would make it create a new cluster on its own after losing its data.
-    /// There would then be two clusters. May block.
-    var canFoundAlone: @Sendable () -> Bool = { false }
 
     /// Routes a request on the port for clients. Other controllers also connect to this port, unless they have been
     /// given a separate address for that (a peer address).
@@ -100,10 +97,7 @@ struct APIRouter: Sendable {
     /// controller. TLS has already checked that this cluster has issued the certificate.
     func routePeer(_ request: HTTPRequest) -> RouteDecision {
         if request.path == Enrolment.path {
-            return EnrolmentHandler(self.services, canFoundAlone: self.canFoundAlone).route(
-                request,
-                as: self.services.identity
-            )
+            return EnrolmentHandler(self.services).route(request, as: self.services.identity)
         }
         if request.path == Succession.path { return self.services.answerSuccessor(request) }
         guard request.path == PeerLinks.path else {

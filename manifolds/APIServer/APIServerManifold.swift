@@ -30,9 +30,6 @@ package struct APIServerOptions: Sendable {
     package var monitoredLeases: @Sendable () -> [MonitoredLease] = { [] }
     /// The file in which the server saves the accounts.
     package var accountsFile: String?
-    /// Returns whether this controller's settings would make it create a new cluster on its own after losing its data.
-    /// There would then be two clusters, because the other controllers keep their data. May block.
-    package var canFoundAlone: @Sendable () -> Bool = { false }
     /// How long calls may take to finish when the server stops. After this time, their connections are closed.
     package var grace = Duration.seconds(2)
 

@@ -32,8 +32,7 @@ package struct APIServerWorker: Worker {
             registry: .all,
             peerAcceptor: peerAcceptor,
             limits: options.limits.sessions,
-            servesMetrics: options.metricsListen == nil,
-            canFoundAlone: options.canFoundAlone
+            servesMetrics: options.metricsListen == nil
         )
         var servers: [HTTPServer] = []
         @discardableResult

@@ -79,14 +79,12 @@ package struct ClusterSecret: Sendable, Codable {
         (try? Certificate(pem: self.certificate).belongs(to: PrivateKey(pem: other.key))) == true
     }
 
-    /// Checks whether `controllers` may create a new cluster with this secret. Returns nil if they may, and otherwise
-    /// the reason and a remedy.
-    package func objection(toFounding controllers: [ClusterController], fromBackup: Bool) -> String? {
+    /// Checks whether `controllers` may create a cluster without a backup. Returns nil if they may, and otherwise the
+    /// reason and a remedy.
+    package func objection(toFounding controllers: [ClusterController]) -> String? {
         guard let founders = self.founders else {
-            return fromBackup
-                ? nil
-                : "its secret never founds an empty cluster: start the members with their data, and list them in "
-                    + "\"controllers\". If all data is lost, see 'Restore a backup' in containers.md"
+            return "its secret comes from a running cluster, and never founds an empty one: add --from with a backup, "
+                + "or use a secret from 'holdfastd secret create'"
         }
         guard Set(founders) != Set(controllers.map(\.address)) else { return nil }
         return "its secret founds only a cluster of \(founders.joined(separator: ", ")): "

@@ -2,7 +2,8 @@ import HoldfastFormats
 import HoldfastUtilities
 
 /// The protocol with which an empty controller (one without data) becomes a member of a cluster. The controller queries
-/// the other controllers. Then it creates ("founds") a cluster, joins one, or waits.
+/// the other controllers. Then it joins their cluster, or waits. It creates ("founds") a cluster only on an operator's
+/// order, because empty disks may also mean that the volumes of a cluster are not mounted yet.
 ///
 /// The calls use the port for controllers. Both sides prove with their certificates that they have the `ClusterSecret`.
 package enum Enrolment {
@@ -14,6 +15,24 @@ package enum Enrolment {
         /// Asks the leader to add the caller to the cluster. Takes a `Request`, and returns the contents of the new
         /// controller's files, keyed by path.
         case admit = "Admit"
+        /// Sends the next part of a backup to an empty controller, which keeps it while the connection lasts.
+        case upload = "Upload"
+        /// Orders an empty controller to found a cluster, from the uploaded backup if there is one. The result is an
+        /// `Outcome`. The order lapses with that result, or with the connection.
+        case create = "Create"
+    }
+
+    package enum Order: Sendable, CaseIterable {
+        case newCluster, restore
+    }
+
+    /// What became of an `Order`.
+    package enum Outcome: Codable, Sendable, Hashable {
+        case founded
+        case clusterExists
+        /// A later order may succeed.
+        case notYet(reason: String)
+        case refused(reason: String)
     }
 
     /// A controller's description of itself.
@@ -36,7 +55,7 @@ package enum Enrolment {
         /// A random id of the responding process, set by controllers that have no data yet. It shows whether an address
         /// really reaches that process.
         package var process: String?
-        /// Why this controller's secret does not allow it to create a new cluster, or nil if it does; see
+        /// Why this controller's secret does not allow a cluster without a backup, or nil if it does; see
         /// `ClusterSecret.objection`.
         package var objection: String?
         /// The versions of the peer protocol that a controller needs to work with the responder.
@@ -63,18 +82,20 @@ package enum Enrolment {
         case found
         case join(leader: String, Request)
         case wait(reason: String)
+        /// The order cannot succeed with the controller's settings.
+        case refuse(reason: String)
     }
 
     /// Decides whether a controller without data creates a cluster, joins one, or waits.
     ///
     /// - Parameters:
     ///   - own: the controller's description of itself.
-    ///   - hasBackup: whether the controller would create the cluster from a backup.
+    ///   - order: what an operator is waiting for at this moment.
     ///   - answers: the answer from each address that was queried, including the controller's own address.
     ///   - problems: why other addresses have not answered.
     package static func step(
         of own: Answer,
-        hasBackup: Bool,
+        order: Order?,
         answers: [String: Answer],
         problems: [String: String]
     ) -> Step {
@@ -95,13 +116,13 @@ package enum Enrolment {
             return .wait(reason: "the other controllers belong to different clusters: stop those of the old one")
         }
         guard let cluster = clusters.first else {
-            return Self.foundingStep(of: own, hasBackup: hasBackup, answers: answers, problems: problems)
+            return Self.foundingStep(of: own, order: order, answers: answers, problems: problems)
         }
         guard let leader = leader?.answer, let entry = own.controllers.first(where: { $0.address == own.address })
         else {
             return .wait(
-                reason: "the cluster has no leader: start a majority of its controllers. "
-                    + "If their data is lost, see 'Restore a backup' in containers.md"
+                reason: "the cluster has no leader: check that all volumes are mounted, and start a majority of its "
+                    + "controllers. If their data is lost, see 'After the loss of a majority' in backups.md"
             )
         }
         let former = leader.controllers.first { $0.address == own.address }
@@ -112,14 +133,26 @@ package enum Enrolment {
     /// Decides what a controller without data does if none of the controllers that answered belongs to a cluster.
     private static func foundingStep(
         of own: Answer,
-        hasBackup: Bool,
+        order: Order?,
         answers: [String: Answer],
         problems: [String: String]
     ) -> Step {
         let list = own.controllers
-        if let objection = own.objection {
+        guard let order else {
             let causes = list.compactMap { problems[$0.address] }.map { " (\($0))" }.joined()
-            return .wait(reason: "no cluster answers\(causes), and \(objection)")
+            return .wait(
+                reason: "no cluster answers\(causes). If this controller had data, check that its volume is mounted. "
+                    + "For a new cluster or a restore, run 'holdfastd create' beside \(list[0].address)"
+            )
+        }
+        guard own.address == list[0].address else {
+            return .refuse(
+                reason: "only the first of the \"controllers\" founds a cluster: run this beside \(list[0].address)"
+            )
+        }
+        if let objection = own.objection, order == .newCluster { return .refuse(reason: objection) }
+        do { try ClusterDescription.validate(list) } catch {
+            return .refuse(reason: "\(error): change \"controllers\"")
         }
         let obstacles = list.compactMap { other -> String? in
             guard let answer = answers[other.address] else {
@@ -131,16 +164,12 @@ package enum Enrolment {
             guard answer.controllers == list else {
                 return "\(other.address) has another list of \"controllers\": give all the same list, in the same order"
             }
-            if let objection = answer.objection, !hasBackup { return "\(other.address) refuses, because \(objection)" }
+            if let objection = answer.objection, order == .newCluster {
+                return "\(other.address) refuses, because \(objection)"
+            }
             return answer.state == .empty ? nil : "\(other.address) is founding or joining a cluster"
         }
-        guard obstacles.isEmpty else {
-            return .wait(
-                reason:
-                    "\(obstacles.joined(separator: "; ")) (no cluster answers, and a new one needs all controllers)"
-            )
-        }
-        return own.address == list[0].address
-            ? .found : .wait(reason: "\(list[0].address) has not founded the cluster yet")
+        guard !obstacles.isEmpty else { return .found }
+        return .wait(reason: "a new cluster needs all controllers: \(obstacles.joined(separator: "; "))")
     }
 }

@@ -9,12 +9,12 @@ import HoldfastResources
 import HoldfastUtilities
 
 /// The contents of a backup file.
-struct Backup {
+package struct Backup: Sendable {
     let header: BackupHeader
     let state: LeaseState
 
     /// Reads the file. Blocks the calling thread.
-    init(path: String) throws { try self.init(Self.map(path), name: path) }
+    package init(path: String) throws { try self.init(Self.map(path), name: path) }
 
     static func map(_ path: String) throws(ConfigurationError) -> Data {
         guard let file = try? Data(contentsOf: URL(filePath: path), options: .alwaysMapped) else {

@@ -1,9 +1,9 @@
 import DependencyEngine
 import EngineAgent
 import FoundationEssentials
+import HoldfastBackups
 import HoldfastClient
 package import HoldfastClusterIdentity
-import HoldfastFormats
 import HoldfastLeases
 import HoldfastRPC
 import HoldfastRaftManifold
@@ -18,8 +18,8 @@ package struct Bootstrap: Sendable {
     package var faultInjection: Bool
     /// All fencing tokens of the cluster will be larger than this one.
     package var tokensAbove: UInt64
-    /// The path of the backup with which the cluster starts. If it is `nil`, the cluster has no leases.
-    package var backup: String?
+    /// The backup with which the cluster starts. If it is `nil`, the cluster has no leases.
+    package var backup: Backup?
 
     package init(
         directory: String,
@@ -115,7 +115,7 @@ package struct Bootstrap: Sendable {
     @discardableResult
     func writeControllers(secret: ClusterSecret?) throws -> (cluster: ClusterBootstrap, lastToken: FencingToken) {
         let now = Self.microsecondsSince1970
-        let backup = try self.backup.map(Backup.init(path:))
+        let backup = self.backup
         var state = LeaseState(Founding(date: now, tokensAbove: self.tokensAbove, salt: .random(in: .min ... .max)))
         var secret = secret
         if let backup {
@@ -132,8 +132,8 @@ package struct Bootstrap: Sendable {
         return (cluster, state.lastToken)
     }
 
-    /// Writes `secret.json` and `client.json`, for controllers that start without data and create their cluster
-    /// themselves. Returns false if these files already exist.
+    /// Writes `secret.json` and `client.json`, for controllers that start without data, and wait for
+    /// `holdfastd create`. Returns false if these files already exist.
     package func writeSecret() throws -> Bool {
         try ClusterDescription.validate(self.controllers)
         let (file, addresses) = ("\(self.directory)/secret.json", self.controllers.map(\.address))

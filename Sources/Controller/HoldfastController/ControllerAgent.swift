@@ -103,7 +103,6 @@ extension ControllerAgent {
         api.hasPublicMetrics = configuration.hasPublicMetrics
         api.monitoredLeases = { settings.current.monitoredLeases }
         api.accountsFile = "\(configuration.dataDirectory)/accounts.json"
-        api.canFoundAlone = { configuration.controllers.count == 1 && configuration.secretCanFound }
         api.socket = PassedDescriptor.all.first?.descriptor
         var raft = RaftOptions(
             electionTimeout: .milliseconds(configuration.raft.electionTimeoutMilliseconds),

@@ -34,7 +34,6 @@ package struct ControllerConfiguration: AgentSettings {
     private var addresses: [String] = []
     private var address: String?
     var clusterSecret: PathSetting?
-    var restoreFrom: PathSetting?
     var metricsListen: HostAndPort?
     var hasPublicMetrics = false
     var monitoredLeases: [MonitoredLease] = []
@@ -58,7 +57,6 @@ package struct ControllerConfiguration: AgentSettings {
         case limits, raft, address
         case addresses = "controllers"
         case clusterSecret = "cluster-secret"
-        case restoreFrom = "restore-from"
         case givenListen = "listen"
         case data = "data-directory"
         case givenPeerListen = "peer-listen"
@@ -171,17 +169,13 @@ package struct ControllerConfiguration: AgentSettings {
                 #""address" and "cluster-secret" need "controllers": add it"#
             )
         } else {
-            try ClusterDescription.validate(self.controllers, isNew: self.restoreFrom != nil)
+            try ClusterDescription.validate(self.controllers, isNew: false)
             try require(self.addresses.count <= 7, #""controllers" must have at most 7 addresses"#)
             try require(
                 self.ownEntry != nil,
                 #"cannot tell which of the "controllers" is \#(self.address ?? Self.hostName): set "address" to this controller's HOST:PORT in that list"#
             )
         }
-        try require(
-            self.restoreFrom == nil || self.clusterSecret != nil,
-            #""restore-from" needs "cluster-secret": add it"#
-        )
         try require(!self.listen.host.isEmpty, #""listen" is missing: \#(remedy)"#)
         let monitored = Set(self.monitoredLeases.map { [$0.lease, $0.namespace, $0.model] })
         try require(

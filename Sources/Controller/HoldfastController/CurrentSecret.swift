@@ -26,12 +26,6 @@ extension ControllerConfiguration {
     /// has stored.
     func membershipWarnings() -> [String] {
         var warnings: [String] = []
-        if self.restoreFrom != nil {
-            warnings.append(
-                "ignoring \"restore-from\", because this controller has data: remove the setting, "
-                    + "or see 'Restore a backup' in containers.md"
-            )
-        }
         if let own = self.ownEntry, let cluster = try? self.identityFiles.readDescription(),
             let member = cluster.controllers.first(where: { $0.id == cluster.controllerID })
         {
@@ -54,20 +48,7 @@ extension ControllerConfiguration {
                     + "bring back a revoked token: see 'Renew the secret' in containers.md"
             )
         }
-        if self.restoreFrom == nil, self.secretCanFound {
-            warnings.append(
-                "if all controllers lose their data, their secret founds a second cluster: "
-                    + "replace it with the output of 'holdfastd secret show'"
-            )
-        }
         return warnings
-    }
-
-    /// Whether the file in the setting `cluster-secret` allows this controller to create a cluster, or to restore one
-    /// from a backup. Blocks the calling thread.
-    var secretCanFound: Bool {
-        guard let file = self.clusterSecret, let secret = try? ClusterSecret(path: file.path) else { return false }
-        return secret.objection(toFounding: self.controllers, fromBackup: self.restoreFrom != nil) == nil
     }
 
     /// Checks that the file at `path` is a cluster secret with the same certificate authority as this controller. If

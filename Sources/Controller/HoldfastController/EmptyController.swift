@@ -15,9 +15,17 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 
-/// Creates or joins a cluster for a controller that has no data yet, before its workers start; see `Enrolment`.
-/// Meanwhile, it answers health probes, and the queries of other controllers without data.
+/// Gets the first data for a controller that has none, before its workers start; see `Enrolment`. Meanwhile, it answers
+/// health probes, the queries of other controllers without data, and `holdfastd create`.
 struct EmptyController: Sendable {
+    /// An operator's order to found a cluster. It is never stored.
+    private struct Order: Sendable {
+        let backup: Data?
+        /// Cancelled when the operator's command has ended.
+        let cancellation: CancellationToken
+        let outcome = FirstResult<Enrolment.Outcome>()
+    }
+
     private static let pause = Duration.milliseconds(500)
 
     private let settings: ControllerConfiguration
@@ -29,9 +37,10 @@ struct EmptyController: Sendable {
     private let notifier = ServiceNotifier()
     private let state = Locked(Enrolment.Answer.State.empty)
     private let reason = Locked("it is asking the other controllers")
+    /// The orders that wait for the next attempt. Nil when the controller has data.
+    private let orders = Locked<[Order]?>([])
 
-    /// If the data directory is empty, creates or joins a cluster, and returns when that has succeeded. Does nothing if
-    /// the settings name no cluster secret.
+    /// If the data directory is empty, returns when it has data. Does nothing if the settings name no cluster secret.
     static func enrolIfNeeded(_ settings: ControllerConfiguration, logger: Logger) async throws {
         let data = FirstData(directory: settings.dataDirectory)
         guard data.isMissing || data.isUnfinished else {
@@ -39,7 +48,6 @@ struct EmptyController: Sendable {
             return
         }
         guard let file = settings.clusterSecret?.path, let own = settings.ownEntry else { return }
-        if settings.restoreFrom == nil { try Self.rejectMisspeltRestore() }
         mkdir(data.directory, 0o700)
         guard access(data.directory, W_OK) == 0 else {
             // The data directory's volume may not be mounted yet. This error ends the process, and systemd then starts
@@ -58,25 +66,11 @@ struct EmptyController: Sendable {
         try await Self(settings: settings, own: own, secret: secret, identity: identity, logger: logger).fill(data)
     }
 
-    /// Throws if an environment variable looks like a misspelling of `HOLDFASTD_RESTORE_FROM`.
-    ///
-    /// The usual warning about unknown variables is not enough, because the controller would create an empty cluster
-    /// instead of restoring the backup.
-    private static func rejectMisspeltRestore() throws(ConfigurationError) {
-        let correct = "HOLDFASTD_RESTORE_FROM"
-        for name in initialEnvironment.keys.sorted()
-        where name != correct && name.prefixMatch(of: /HOLDFASTD?_(RESTOR|[A-Z]+_FROM$)/) != nil {
-            throw ConfigurationError("the variable \(name) matches no setting: rename it to \(correct), or remove it")
-        }
-    }
-
-    private var hasBackup: Bool { self.settings.restoreFrom != nil }
-
     private var description: Enrolment.Answer {
         let list = self.settings.controllers
         var answer = Enrolment.Answer(address: self.own.address, state: self.state.withLock { $0 }, controllers: list)
         answer.process = self.process
-        answer.objection = self.secret.objection(toFounding: list, fromBackup: self.hasBackup)
+        answer.objection = self.secret.objection(toFounding: list)
         return answer
     }
 
@@ -89,19 +83,26 @@ struct EmptyController: Sendable {
         // this notification, and the operator may start the other controllers only after that command has returned.
         self.notifier.notify(.ready)
         var known = self.settings.controllers
-        while let reason = try await self.attempt(toFill: data, asking: &known) {
+        while true {
+            let order = self.orders.withLock { $0?.isEmpty == false ? $0?.removeFirst() : nil }
+            guard let reason = try await self.attempt(toFill: data, asking: &known, order: order) else { break }
             self.state.withLock { $0 = .empty }
             if self.reason.withLock({ exchange(&$0, with: reason) }) != reason {
-                self.logger.warning("this controller has no data, and waits: \(reason)")
+                self.logger.warning("this controller has no data in \(data.directory), and waits: \(reason)")
                 self.notifier.notify(.status("waiting: \(reason)"))
             }
             try await EngineClock.real.sleep(for: Self.pause)
         }
-        for server in servers { await server.close(grace: .zero) }
+        for order in self.orders.withLock({ $0.take() }) ?? [] { order.outcome.complete(.success(.clusterExists)) }
+        // Leave time for the answers to the orders.
+        for server in servers { await server.close(grace: .seconds(1)) }
     }
 
-    /// Makes one attempt to create or join a cluster. Returns nil after a success, and otherwise the reason to wait.
-    private func attempt(toFill data: FirstData, asking known: inout [ClusterController]) async throws -> String? {
+    /// Makes one attempt to join a cluster, or to carry out `order`, which gets its outcome. Returns nil if the
+    /// controller has data afterwards, and otherwise the reason to wait.
+    private func attempt(toFill data: FirstData, asking known: inout [ClusterController], order: Order?) async throws
+        -> String?
+    {
         let (asked, list) = (known, self.settings.controllers)
         let (answers, problems) = await self.ask(asked)
         // Also query the cluster members that the other controllers have listed in their answers. If the cluster has
@@ -110,14 +111,42 @@ struct EmptyController: Sendable {
         known = (list + answers.filter { $0 == $1.address }.values.flatMap(\.members)).filter {
             seen.insert($0.address).inserted
         }
-        switch Enrolment.step(of: self.description, hasBackup: self.hasBackup, answers: answers, problems: problems) {
-        case .wait(let reason): return reason
+        // The volume may have been mounted in the meantime.
+        let hasData = try await NIOThreadPool.singleton.runIfActive {
+            try data.finish()
+            return !data.isMissing
+        }
+        if hasData || answers.contains(where: { $0 == $1.address && !$1.members.isEmpty }) {
+            order?.outcome.complete(.success(.clusterExists))
+        }
+        guard !hasData else {
+            self.logger.notice("\(data.directory) has data now")
+            return nil
+        }
+        let kind: Enrolment.Order? = order.map { $0.backup == nil ? .newCluster : .restore }
+        switch Enrolment.step(of: self.description, order: kind, answers: answers, problems: problems) {
+        case .wait(let reason):
+            order?.outcome.complete(.success(.notYet(reason: reason)))
+            return reason
+        case .refuse(let reason):
+            order?.outcome.complete(.success(.refused(reason: reason)))
+            return reason
         case .found:
+            guard let order, !order.cancellation.isCancelled else {
+                order?.outcome.complete(.failure(CancellationError()))
+                return "'holdfastd create' has ended before the founding"
+            }
             self.state.withLock { $0 = .enrolling }
-            try await NIOThreadPool.singleton.runIfActive { try data.write(self.writeNewCluster) }
-            self.logger.notice(
-                "founded a new cluster\(self.settings.restoreFrom.map { " from \($0)" } ?? " without leases")"
-            )
+            do {
+                try await NIOThreadPool.singleton.runIfActive {
+                    try data.write { try self.writeNewCluster(to: $0, from: order.backup) }
+                }
+            } catch {
+                order.outcome.complete(.success(.refused(reason: "\(error)")))
+                return "it could not found a cluster: \(error)"
+            }
+            order.outcome.complete(.success(.founded))
+            self.logger.notice("founded a new cluster \(order.backup == nil ? "without leases" : "from a backup")")
         case .join(let address, let request):
             self.state.withLock { $0 = .enrolling }
             let files: [String: String]
@@ -134,9 +163,9 @@ struct EmptyController: Sendable {
         return nil
     }
 
-    private func writeNewCluster(to folder: String) throws -> String {
+    private func writeNewCluster(to folder: String, from backup: Data?) throws -> String {
         var bootstrap = Bootstrap(directory: folder, controllers: [self.own])
-        bootstrap.backup = self.settings.restoreFrom?.path
+        bootstrap.backup = try backup.map { try Backup($0, name: "the backup") }
         try bootstrap.writeControllers(secret: self.secret)
         return "\(folder)/\(self.own.id)/data"
     }
@@ -184,7 +213,12 @@ struct EmptyController: Sendable {
     }
 
     private func listen(on address: HostAndPort, socket: Int32? = nil) async throws -> HTTPServer {
-        let handler = EnrolmentHandler { self.description }
+        let handler = EnrolmentHandler {
+            self.description
+        } found: { backup, cancellation in
+            let order = Order(backup: backup, cancellation: cancellation)
+            return self.orders.withLock { $0?.append(order) } == nil ? .clusterExists : try await order.outcome.value()
+        }
         // Use the external certificate that the operator has configured, even though this controller has no data yet. A
         // client may trust only that certificate, and it must be able to receive the response that sends it to another
         // controller.
@@ -211,5 +245,6 @@ struct EmptyController: Sendable {
 }
 
 extension Enrolment.Answer {
-    fileprivate var members: [ClusterController] { if case .member = self.state { self.controllers } else { [] } }
+    /// Empty if the responder has no data.
+    var members: [ClusterController] { if case .member = self.state { self.controllers } else { [] } }
 }

@@ -5,6 +5,12 @@ import NIOPosix
 import NIOSSL
 
 extension ControllerConfiguration {
+    /// Where a command on the same host finds the controller with these settings.
+    var localAddress: HostAndPort {
+        ["::", "0.0.0.0"].contains(self.listen.host)
+            ? HostAndPort(host: "127.0.0.1", port: self.listen.port) : self.listen
+    }
+
     /// Requests `/ready` from the controller with these settings on this host. Returns why it is not ready, or nil if
     /// it is.
     package func readinessProblem() async throws -> String? {
@@ -17,8 +23,8 @@ extension ControllerConfiguration {
             // `RPCClient` serves as a plain HTTP client here. It asks for a WebSocket upgrade, but on the path `/ready`
             // the server ignores that and sends an ordinary HTTP response.
             _ = try await RPCClient.connect(
-                host: ["::", "0.0.0.0"].contains(self.listen.host) ? "127.0.0.1" : self.listen.host,
-                port: self.listen.port,
+                host: self.localAddress.host,
+                port: self.localAddress.port,
                 path: "/ready",
                 tls: context,
                 group: MultiThreadedEventLoopGroup.singleton

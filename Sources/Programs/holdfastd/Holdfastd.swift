@@ -21,7 +21,8 @@ struct Holdfastd: AsyncParsableCommand {
         discussion: "The guides in /usr/share/doc/holdfast/docs/cluster describe the units, settings and alerts.",
         version: programVersion,
         subcommands: [
-            RunCommand.self, CheckCommand.self, HealthCommand.self, SecretCommand.self, BootstrapCommand.self,
+            RunCommand.self, CheckCommand.self, HealthCommand.self, SecretCommand.self, CreateCommand.self,
+            BootstrapCommand.self,
             RestoreCommand.self, AdoptCommand.self,
             SalvageCommand.self, ManifoldsCommand.self, PluginStampCommand.self,
         ]
@@ -240,8 +241,8 @@ struct NewClusterOptions: ParsableArguments {
             faultInjection: self.faultInjection,
             tokensAbove: self.tokensAbove
         )
-        bootstrap.backup = backup
         do {
+            bootstrap.backup = try backup.map(Backup.init(path:))
             if try bootstrap.isWritten() {
                 Terminal.printError("unchanged: \(self.directory) already contains this cluster")
             } else {

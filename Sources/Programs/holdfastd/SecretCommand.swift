@@ -8,7 +8,7 @@ import HoldfastController
 struct SecretCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "secret",
-        abstract: "Create or show the secret with which controllers found and join a cluster by themselves.",
+        abstract: "Create or show the secret with which empty controllers join a cluster.",
         subcommands: [Create.self, Show.self]
     )
 
@@ -17,8 +17,8 @@ struct SecretCommand: ParsableCommand {
             commandName: "create",
             abstract: "Write secret.json for all controllers, and client.json for the administrator.",
             discussion: """
-                The secret can found only a cluster of exactly these addresses. When that cluster runs, replace the \
-                secret with the output of 'holdfastd secret show'.
+                Start the controllers with this secret, and then run 'holdfastd create'. Without a backup, the secret can \
+                found only a cluster of exactly these addresses.
 
                 Each of the two files gives full control of the cluster. A repeated call changes nothing.
                 """
@@ -48,8 +48,8 @@ struct SecretCommand: ParsableCommand {
             commandName: "show",
             abstract: "Print the current secret from the data of a controller.",
             discussion: """
-                With this secret, an empty controller can join the cluster or restore a backup. It never founds an \
-                empty cluster, so the controllers wait for you if they all lose their data.
+                With this secret, empty controllers can join the cluster or restore a backup, but not found an empty \
+                cluster. Use it after a change of the authority or of the administrators.
                 """
         )
 

@@ -29,10 +29,12 @@ import Testing
     }
 
     @Test(
-        "only the first address founds, and only if all are empty; otherwise a controller joins the newest leader or waits",
-        arguments: [1, 3, 5]
+        "only the first address founds, on an order and if all are empty; otherwise a controller joins the newest leader or waits",
+        arguments: [
+            (1, nil), (3, nil), (1, .restore), (3, .restore), (1, .newCluster), (3, .newCluster), (5, .newCluster),
+        ] as [(Int, Enrolment.Order?)]
     )
-    func allAnswers(size: Int) throws {
+    func allAnswers(size: Int, order: Enrolment.Order?) throws {
         let list = (1...UInt64(size)).map { ClusterController(id: $0, addresses: "host\($0):1") }
         let combinations = list.reduce([[Peer]()]) { all, _ in
             all.flatMap { start in Peer.allCases.map { start + [$0] } }
@@ -43,14 +45,16 @@ import Testing
             for index in list.indices { answers[list[index].address] = self.answer(peers[index], at: index, in: list) }
             for own in Set([0, size - 1]) {
                 let hasTwin = ![.silent, .empty, .wrongAddress].contains(peers[own])
-                let mayFound = own == 0 && peers.allSatisfy { $0 == .empty }
+                let areEmpty = peers.allSatisfy { $0 == .empty || $0 == .objecting && order == .restore }
+                let mayFound = own == 0 && order != nil && areEmpty && !hasTwin
                 let leader = hasTwin || peers.contains(.foreignFollower) ? nil : peers.lastIndex(of: .leader)
                 let isRight =
-                    switch Enrolment.step(of: selves[own], hasBackup: false, answers: answers, problems: [:]) {
+                    switch Enrolment.step(of: selves[own], order: order, answers: answers, problems: [:]) {
                     case .found: mayFound
                     case .join(let address, let request):
                         address == leader.map { list[$0].address } && request.replacedID == list[own].id
                     case .wait: !mayFound && leader == nil
+                    case .refuse: own != 0 && order != nil && leader == nil
                     }
                 guard !isRight else { continue }
                 Issue.record("controller \(own) decides wrongly after \(peers)")
@@ -59,17 +63,17 @@ import Testing
         }
     }
 
-    @Test("a new secret founds only its own list, and a secret without a list only restores", arguments: [true, false])
-    func founders(fromBackup: Bool) throws {
+    @Test("a new secret founds only its own list, and a secret without a list only restores")
+    func founders() throws {
         func mayFound(_ addresses: [Substring], founders: [String]?) throws -> Bool {
             let text = try ClusterSecret(administratorToken: "token", founders: founders).text()
             let secret = try JSONDecoder().decode(ClusterSecret.self, from: Data(text.utf8))
             let list = addresses.map { ClusterController(id: 1, addresses: $0) }
-            return secret.objection(toFounding: list, fromBackup: fromBackup) == nil
+            return secret.objection(toFounding: list) == nil
         }
         #expect(try mayFound(["c:1", "b:1", "a:1"], founders: ["a:1", "b:1", "c:1"]))
         #expect(try !mayFound(["a:1"], founders: ["a:1", "b:1", "c:1"]))
-        #expect(try mayFound(["a:1"], founders: nil) == fromBackup)
+        #expect(try !mayFound(["a:1"], founders: nil))
     }
 
     @Test("an empty controller does not join an incompatible release")
@@ -78,7 +82,7 @@ import Testing
         let own = try #require(self.answer(.empty, at: 0, in: list))
         var leader = try #require(self.answer(.leader, at: 1, in: list))
         leader.protocols = 9...9
-        let step = Enrolment.step(of: own, hasBackup: false, answers: [leader.address: leader], problems: [:])
+        let step = Enrolment.step(of: own, order: nil, answers: [leader.address: leader], problems: [:])
         #expect("\(step)".contains("upgrade the older"))
     }
 

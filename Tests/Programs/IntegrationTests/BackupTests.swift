@@ -15,9 +15,10 @@ import Testing
         echo '{"controllers": ["'$addresses'"], "address": "'${addresses%,*}'", "listen": "'${addresses%,*}'",
             "peer-listen": "'${addresses#*,}'", "cluster-secret": "main/secret.json", "data-directory": "main/data"}' >main.json
         trap 'kill $controller' EXIT
-        start() { holdfastd run --config main.json 2>main/log & controller=$!; await holdfastd health --config main.json; }
+        run() { holdfastd run --config main.json 2>main/log & controller=$!; }
+        start() { run; holdfastd create --config main.json; await holdfastd health --config main.json; }
         stop() { kill $controller; wait $controller; }
-        restore() { stop; rm -r main/data; HOLDFASTD_RESTORE_FROM=$PWD/$1 start; }
+        restore() { stop; rm -r main/data; run; holdfastd create --config main.json --from $1; holdfast cluster open --wait 0s; }
         show_secret() { holdfastd secret show --config main.json; }
         renew() { show_secret >renewed; mv renewed main/secret.json; }
         works() { HOLDFAST_CONFIG=$1 holdfast account list; }

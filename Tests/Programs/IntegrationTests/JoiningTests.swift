@@ -85,7 +85,7 @@ import Testing
         let addresses = "\(member.address),127.0.0.1:\(try reservePort())"
         let empty = ClusterController(id: 4, addresses: addresses[...])
         try await cluster.startEmpty(4, at: empty, secretOf: 1, settings: ["controllers": [addresses]])
-        try await cluster.waitForLog(of: 4, "never founds")
+        try await cluster.waitForLog(of: 4, "holdfastd create")
 
         let request: JSONValue = [
             "cluster": .string(try tests.files.readDescription().clusterID),
@@ -103,7 +103,7 @@ import Testing
         let (leader, new) = (self.cluster.controllers[0], try TestCluster.newAddresses())
         let waiting = ClusterController(id: 2, addresses: new[...])
         try await self.cluster.startEmpty(2, at: waiting, secretOf: 1, settings: ["controllers": [new]])
-        try await self.cluster.waitForLog(of: 2, "never founds")
+        try await self.cluster.waitForLog(of: 2, "holdfastd create")
         let correct: [String: JSONValue] = [
             "cluster": .string(try self.files.readDescription().clusterID),
             "controller": try JSONValue(encoding: waiting),

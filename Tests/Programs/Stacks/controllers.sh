@@ -10,9 +10,10 @@ for n in 1 2 3; do
 END
 done
 systemctl start holdfastd@1
-await 'show StatusText | grep "needs all controllers"'
+await 'show StatusText | grep "volume is mounted.*holdfastd create"'
 fails 1 holdfastd health --config 1/holdfastd.json
 systemctl start holdfastd@2 holdfastd@3
+holdfastd create --config 1/holdfastd.json
 for n in 1 2 3; do await holdfastd health --config $n/holdfastd.json; done
 holdfast lease claim db --holder a --for 1h
 systemctl stop holdfastd@1

@@ -1,0 +1,51 @@
+import ArgumentParser
+import HoldfastCommandLineSupport
+import HoldfastController
+
+struct CreateCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "create",
+        abstract: "Order empty controllers to found a cluster, or to restore one from a backup.",
+        discussion: """
+            Start all controllers with the same secret and the same list of "controllers". Then run this command beside the first \
+            one of that list, with its settings. The command returns when all have joined, and gives up after a minute.
+
+            If the controllers had data, check their volumes first: a new cluster knows nothing of the leases that are held. \
+            A restored cluster grants nothing until 'holdfast cluster open'.
+
+            If a cluster exists, nothing changes. The exit status is then 0, or 1 with --from.
+            """
+    )
+
+    @Option(help: configurationHelp)
+    var config: String?
+
+    @Option(
+        parsing: .unconditional,
+        help: ArgumentHelp("The backup to restore, or - for standard input.", valueName: "backup")
+    )
+    var from: String?
+
+    @concurrent func run() async throws {
+        let members: [String]?
+        do {
+            let settings = try ControllerConfiguration.current(path: self.config)
+            members = try await FoundingOrder(settings, backup: self.from) { Terminal.printError("waiting: \($0)") }
+                .give()
+        } catch {
+            Terminal.printError("\(error)")
+            throw ExitCode.failure
+        }
+        switch (members?.joined(separator: ", "), self.from) {
+        case (let members?, nil): print("founded a cluster of \(members)")
+        case (let members?, _):
+            print("restored a cluster of \(members). It grants nothing until 'holdfast cluster open --wait TIME'")
+        case (nil, nil): Terminal.printError("unchanged: a cluster already exists")
+        case (nil, _):
+            Terminal.printError(
+                "nothing was restored, because a cluster already exists: see 'Restore a backup' in backups.md"
+            )
+            throw ExitCode.failure
+        }
+    }
+}
