@@ -412,7 +412,7 @@ extension TestCluster {
     private static let previous = ProcessInfo.processInfo.environment["HOLDFAST_PREVIOUS"].map { URL(filePath: $0) }
 
     @Test(
-        "three controllers are upgraded and downgraded in turn, while leases, a pin and an old token stay valid",
+        "controllers can go back until the last one is upgraded, and leases, a pin and an old token stay valid",
         .enabled(if: Self.previous != nil, "run make test ONLY=upgrade")
     )
     func upgrade() async throws {
@@ -455,16 +455,31 @@ extension TestCluster {
                 environment: ["HOLDFAST_CONFIG": "\(cluster.directory)/first.json"]
             )
             try #require(rotation.status == 0, "\(rotation.errors)")
-            try await restart(2...3, with: program("holdfastd"))
+            try await restart(2...2, with: program("holdfastd"))
 
-            for executable in [previous, program("holdfastd")] {
-                try await restart(1...3, with: executable)
+            // The upgraded controllers must still write the old formats, also as the leader.
+            try await cluster.succeed("cluster", "transfer", "1")
+            for (ids, executable) in [(1...2, previous), (1...3, program("holdfastd"))] as [(ClosedRange<UInt64>, URL)]
+            {
+                #expect(!(1...3).contains { cluster.log($0).contains("switches to the new formats") })
+                try await restart(ids, with: executable)
                 for file in files {
                     let client = try LeaseClient(.load(path: file))
                     #expect(try await client.check("pinned").holder == "gone")
                     await client.close()
                 }
             }
+            try await eventually("the cluster has switched") {
+                (1...3).contains { cluster.log($0).contains("switches to the new formats") }
+            }
+
+            // The previous release cannot return now, and leaves the data intact.
+            try await cluster.succeed("lease", "claim", "after-the-switch")
+            #expect(try await cluster.terminate(3) == 0)
+            try cluster.start(3, executable: previous)
+            #expect(try await cluster.waitForEnd(3) == EX_CONFIG && cluster.log(3).contains("upgrade this controller"))
+            try cluster.start(3)
+            try await cluster.waitForVoters([1, 2, 3])
         }
         // The previous release has written the state in this backup.
         for id in 1...3 as ClosedRange<UInt64> { try await cluster.kill9(id) }
