@@ -99,6 +99,62 @@ import Testing
         #expect(throws: LeaseCodecError.self) { try LeaseBatch(decoding: entry) }
     }
 
+    /// A log entry of version 10, with `restoredBatch`.
+    private static let restoredEntry = """
+        4c420ae807e8a7f1c2b13464090300000000000000010000000000000088270001056c65617365056d6f64656c026462017888270300
+        00000000000002000000000000008827000b00030000000000000003000000000000008827000c03613a320300000000000000040000
+        000000000088270001056c65617365056d6f64656c026462017888270300000000000000050000000000000088270004056c65617365
+        056d6f64656c02646200000300000000000000060000000000000088270003056c65617365056d6f64656c0264620178882703000000
+        00000000070000000000000088270009047465616d0101750100000300000000000000080000000000000088270009047465616d0001
+        0300000000000000090000000000000088270005056c6561736501750264620165
+        """
+    /// A snapshot of version 9, with the state of a restored cluster after that entry.
+    private static let restoredSnapshot = """
+        48464c5309e807c18480d9e0dca00301056c65617365056d6f64656c01000264620178c18480d9e0dca003f02e010000000000094074
+        703093b210d5090900000000000000db01a51bbe206107835bcdc082870d0100000000000000b6d883492107835bcdc082870d040000
+        0000000000b6d88349c18480d9e0dca00335445e53f13f50dc5ce9c18480d9e0dca0032e51362530400844820200000000000000f2d6
+        a2db3e966a02be2e513625304008448207000000000000000e7b5b0d3e5203a2cf0101056c65617365056d6f64656c0264620178c184
+        80d9e0dca003e8a7f1c2b1340200000080808090a69497ca1907000000000000008080e193eeb90701017501000080f7c4d50601e807
+        010203613a3103613a320103623a3103623a320072a18845d94f5fdb
+        """
+
+    /// A batch with each command and each outcome that version 10 has added.
+    private static let restoredBatch = LeaseBatch(
+        clock: at(1_000),
+        date: 1_800_000_001_000,
+        operations: zip(
+            1...,
+            [
+                LeaseCommand.claim(key("db"), holder: "x", milliseconds: 5_000),
+                .changeRestoration(.open(waitMilliseconds: 0)),
+                .changeRestoration(.predecessorEnded(peerAddress: "a:2")),
+                .claim(key("db"), holder: "x", milliseconds: 5_000),
+                .revoke(key("db"), holder: nil, force: false),
+                .extend(key("db"), holder: "x", milliseconds: 5_000),
+                .changeModel("team", to: StoredModel(uuid: "u", number: 1, tokensAbove: 0), version: 0),
+                .changeModel("team", to: nil, version: 1),
+                .pin(key("db", model: "u"), entity: "e"),
+            ]
+        ).map { LeaseOperation(id: OperationID(high: 3, low: $0), notAfter: at(5_000), command: $1) },
+        version: 10
+    )
+
+    @Test("an entry of version 10 and its snapshot can be read, and an entry of version 9 cannot open a cluster")
+    func restoredVersions() throws {
+        let members = ["a", "b"].map { Restoration.Predecessor(address: "\($0):1", peerAddress: "\($0):2") }
+        let founding = Founding(date: 1_800_000_000_000_000, salt: 7)
+        var state = LeaseState().restored(founding, backupDate: 1_790_000_000_000_000, members: members)
+        _ = state.apply(Self.restoredBatch)
+        var entry = Self.bytes(Self.restoredEntry)
+        try #require(try LeaseBatch(decoding: entry) == Self.restoredBatch)
+        let stored = try LeaseState(decoding: Self.bytes(Self.restoredSnapshot))
+        #expect(stored.encodedSnapshot() == state.encodedSnapshot() && stored.restoration == state.restoration)
+        let kinds = [1, 6].map { stored.storedOutcome(of: OperationID(high: 3, low: $0), model: "model")?.kind }
+        #expect(kinds == [.closed, .denied] && stored.removedModels.uuids == ["u"])
+        entry[2] = 9
+        #expect(throws: LeaseCodecError.self) { try LeaseBatch(decoding: entry) }
+    }
+
     @Test("a state is written exactly as by the previous release, until one entry switches it for good")
     func writtenVersions() throws {
         var state = try LeaseState(decoding: Self.bytes(Self.newSnapshot))

@@ -45,7 +45,6 @@ import Testing
             "holdfastd",
             "restore",
             sample.path("backup"),
-            "--yes",
             "--directory=\(sample.path("new"))",
             "--controller=1=127.0.0.1:\(port),127.0.0.1:\(try reservePort())",
             // With this option, the new tokens do not depend on the date, which may even be before that of the backup.
