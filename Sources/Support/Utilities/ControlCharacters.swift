@@ -10,4 +10,14 @@ extension String {
             }
         }
     }
+
+    /// This text for a terminal or a log. Each control character except line feeds and tabs is spelt out, as in
+    /// `\u{1B}`, so the text cannot move the cursor or change the terminal's settings.
+    package var escapedForTerminal: String {
+        guard self.hasControlCharacters else { return self }
+        return self.unicodeScalars.reduce(into: "") { result, scalar in
+            let isControl = scalar.properties.generalCategory == .control && scalar != "\n" && scalar != "\t"
+            result += isControl ? scalar.escaped(asASCII: true) : String(scalar)
+        }
+    }
 }
