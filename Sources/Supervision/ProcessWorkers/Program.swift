@@ -154,22 +154,22 @@ public struct Program: Sendable {
         if let directory = self.directory, access("\(directory)/.", X_OK) != 0 {
             return "cannot use the directory \(directory)"
         }
-        guard let (executable, paths) = self.executablePaths, !paths.contains(where: isExecutableFile) else {
-            return nil
-        }
+        guard let (executable, paths) = self.executablePaths else { return nil }
+        if paths.contains(where: isExecutableFile) { return interpreterProblem(ofProgram: executable, at: paths) }
         let remedy =
             executable.contains("/")
             ? "check the path and the permissions" : "use a program in PATH, or a path such as ./NAME"
         return "\(executable) is missing or not executable: \(remedy)"
     }
 
-    /// Throws if the program of a shell line does not exist. Without this check, the shell would start, and the
-    /// manifold would be ready for a moment.
+    /// Throws if the program of a shell line or its interpreter does not exist. Without this check, the shell would
+    /// start, and the manifold would be ready for a moment.
     func checkShellLine() throws {
-        guard self.executableInLine != nil, let (_, paths) = self.executablePaths,
-            paths.allSatisfy({ access($0, F_OK) != 0 && errno == ENOENT }), let problem = self.missingFile
-        else { return }
-        throw ProgramError(description: problem)
+        guard self.executableInLine != nil, let (executable, paths) = self.executablePaths else { return }
+        let isMissing = paths.allSatisfy { access($0, F_OK) != 0 && errno == ENOENT }
+        if let problem = isMissing ? self.missingFile : interpreterProblem(ofProgram: executable, at: paths) {
+            throw ProgramError(description: problem)
+        }
     }
 
     /// The name of the executable, and the paths at which to look for it. Nil if the shell would search its own default

@@ -115,6 +115,11 @@ package struct Launch: Codable, Sendable {
         guard first < 0 || error != 0 else { return first }
         let code = first < 0 ? errno : error
         wait(nil)
+        if code == ENOENT,
+            let problem = interpreterProblem(ofProgram: self.executable, at: possiblePaths(ofProgram: self.executable))
+        {
+            throw LaunchError(problem)
+        }
         guard code == EPERM, let user else { throw LaunchError("cannot run \(self.executable)", code) }
         let remedy =
             geteuid() == 0

@@ -58,13 +58,14 @@ extension LeaseRun {
     /// Why this host could not run the command now, and the exit status for that problem. A host with a problem must
     /// not take the lease from another host.
     var hostProblem: (reason: String, status: Int32)? {
-        if let name = String(validating: self.command[0], as: UTF8.self),
-            case let paths = possiblePaths(ofProgram: name),
-            !paths.contains(where: isExecutableFile)
-        {
+        if let name = String(validating: self.command[0], as: UTF8.self) {
+            let paths = possiblePaths(ofProgram: name)
             // Use the same exit statuses as a shell.
-            return paths.contains { access($0, F_OK) == 0 }
-                ? ("cannot execute \(name): check its permissions", 126) : ("command not found: \(name)", 127)
+            guard paths.contains(where: isExecutableFile) else {
+                return paths.contains { access($0, F_OK) == 0 }
+                    ? ("cannot execute \(name): check its permissions", 126) : ("command not found: \(name)", 127)
+            }
+            if let problem = interpreterProblem(ofProgram: name, at: paths) { return (problem, 127) }
         }
         return self.service.hostProblem.map { ($0, ExitStatus.failure) }
     }
