@@ -1,6 +1,5 @@
 import DependencyEngine
 import Glibc
-import HoldfastCommandLineSupport
 import HoldfastExternalPrograms
 import HoldfastProcesses
 import HoldfastSettings
@@ -174,7 +173,7 @@ package struct ProgramDeclaration: AgentSettings {
             return
         }
         try Self.require(
-            (1...512).contains(lease.utf8.count) && lease == lease.replacingControlCharacters,
+            (1...512).contains(lease.utf8.count) && !lease.hasControlCharacters,
             .lease,
             "must have 1 to 512 bytes and no control characters"
         )
@@ -204,10 +203,13 @@ package struct ProgramDeclaration: AgentSettings {
     private static let missingCluster =
         "\"lease\" needs a cluster: put a client configuration into /etc/holdfast/client.json or HOLDFAST_CONFIG, and reload. An agent of your own also needs Graph.programLeases"
 
-    /// Describes a missing file or cluster that would keep the program from starting now. This is only a warning,
+    /// Describes a missing file, user or cluster that would keep the program from starting now. This is only a warning,
     /// because a job or an operator may still provide what is missing.
     func missingPart(hasCluster: Bool) -> String? {
         if self.lease != nil, !hasCluster { return Self.missingCluster }
+        if let user = self.user, !isKnownUser(user) {
+            return "there is no user \(user): create it, or name another one"
+        }
         return [self.command, self.probe].filter { !$0.isEmpty }.compactMap { self.program($0).missingFile }.first
     }
 

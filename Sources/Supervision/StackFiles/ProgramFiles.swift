@@ -1,5 +1,4 @@
 package import DependencyEngine
-import HoldfastCommandLineSupport
 import HoldfastJSON
 package import HoldfastSettings
 
@@ -10,6 +9,8 @@ package struct ProgramEntry: Sendable {
     package let path: String
     /// The line number of each key in the YAML file.
     var lines: [SettingKey: Int] = [:]
+    /// Warnings about the way in which the program is written.
+    var warnings: [String] = []
 
     /// Returns `FILE:LINE` for a key of this program. If the file lacks the key, uses the line of the nearest key that
     /// encloses it.
@@ -39,10 +40,9 @@ package enum ProgramFiles {
     /// Returns the names of a file's programs and whether each one is essential, even if other keys are invalid.
     package static func outline(_ bytes: [UInt8]) -> [(name: String, isEssential: Bool)] {
         guard let root = (try? YAMLDocument(bytes))?.root else { return [] }
-        let members = root.object?.map { ($0.key, $0.value) }
-        return (members ?? []).filter { !$0.0.hasPrefix("x-") }.map { name, keys in
-            let essential = try? decodeUntyped([String: Bool].self, from: ["essential": keys["essential"] ?? false])
-            return (name, essential?["essential"] == true)
+        return (root.members ?? []).filter { !$0.key.hasPrefix("x-") }.map { name, keys in
+            let value = keys["essential"]?.json ?? false
+            return (name, (try? decodeUntyped([String: Bool].self, from: ["essential": value]))?["essential"] == true)
         }
     }
 
@@ -55,20 +55,15 @@ package enum ProgramFiles {
         do { document = try YAMLDocument(bytes) } catch {
             throw ConfigurationError("\(path):\(error.line): \(error.text)")
         }
-        guard let members = document.root.isNull ? JSONObject() : document.root.object else {
-            throw ConfigurationError(
-                "\(path):1: write the name of each program with a colon and a space, as in 'web: ./server'"
-            )
-        }
         // Skip keys that begin with `x-`. As in Compose files, they only hold YAML anchors for reuse.
-        let programs = members.filter { !$0.key.hasPrefix("x-") }
+        let programs = (document.root.members ?? []).filter { !$0.key.hasPrefix("x-") }
         guard programs.count <= Self.mostPrograms else {
             throw ConfigurationError("\(path): it has more than \(Self.mostPrograms) programs: remove some")
         }
         var (entries, problems) = ([ProgramEntry](), [String]())
         for member in programs {
             let entry = ProgramEntry(name: member.key, path: path, lines: document.lines)
-            do { entries.append(try Self.decode(entry, from: member.value, in: directory)) } catch {
+            do { entries.append(try Self.decode(entry, from: member.value, of: document, in: directory)) } catch {
                 problems.append(error.description)
             }
         }
@@ -91,33 +86,40 @@ package enum ProgramFiles {
                     entry.error(.job, "is not set, so the command repeats: write 'release: {command: ..., job: true}'")
                 )
             }
-            return mistakes.map(\.description)
+            if let problem = entry.declaration.priority.problemOnThisHost {
+                mistakes.append(entry.error(.priority, problem))
+            }
+            return entry.warnings + mistakes.map(\.description)
         }
     }
 
-    private static func decode(_ entry: ProgramEntry, from value: JSONValue, in directory: String)
+    private static func decode(
+        _ entry: ProgramEntry,
+        from value: YAMLValue,
+        of document: YAMLDocument,
+        in directory: String
+    )
         throws(ConfigurationError) -> ProgramEntry
     {
         var entry = entry
         func message(_ problem: String, at key: SettingKey) -> String {
             "\(entry.site(of: key)): \(entry.name): \(problem)"
         }
-        guard !ForeignKeys.isSection(entry.name, value) else {
-            throw ConfigurationError(
-                message("remove this line, and declare each program at the top of the file", at: [])
-            )
+        if let problem = LikelyMistakes.problem(withEntry: entry.name, value) {
+            throw ConfigurationError(message(problem, at: []))
         }
-        var short = JSONObject()
-        short["command"] = value
-        let keys = value.object ?? short
-        var wrongKeys = keys.map(\.key).compactMap { key in
-            (RemovedNames.problem(with: key) ?? ForeignKeys.problem(with: key)).map { message($0, at: [key]) }
+        let program = value.members == nil ? YAMLValue.mapping([("command", value)]) : value
+        let errors = LikelyMistakes.errors(in: program).map { message($0.text, at: $0.key) }
+        guard errors.isEmpty else { throw ConfigurationError(errors.joined(separator: "\n")) }
+        // A key without a value has its default. An unknown key stays, so that the decoder reports it.
+        let members = (program.members ?? []).filter {
+            !$0.value.isNull || ProgramDeclaration.CodingKeys(rawValue: $0.key) == nil
         }
-        if keys["environment"]?.array != nil {
-            let problem = #""environment" must not be a list: write each variable with a colon, as in {PORT: 8000}"#
-            wrongKeys.append(message(problem, at: ["environment"]))
+        let keys = JSONObject(uniqueMembers: members.map { .init(key: $0.key, value: $0.value.json ?? .null) })
+        let warnings = LikelyMistakes.warnings(about: entry.name, value, in: document).map {
+            message("\"\($0.key[0])\" \($0.text)", at: $0.key)
         }
-        guard wrongKeys.isEmpty else { throw ConfigurationError(wrongKeys.joined(separator: "\n")) }
+        entry.warnings = warnings
         do {
             entry.declaration = try decodeUntyped(ProgramDeclaration.self, from: keys)
         } catch {

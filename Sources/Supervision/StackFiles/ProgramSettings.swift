@@ -63,10 +63,27 @@ enum PrioritySetting: Codable, Equatable, Sendable {
         }
     }
 
-    var onThisHost: Int {
+    var onThisHost: Int { self.onHost(ProcessInfo.processInfo.hostName) ?? 0 }
+
+    var problemOnThisHost: String? {
+        let host = ProcessInfo.processInfo.hostName
+        guard self.onHost(host) == nil else { return nil }
+        return "has names that may or may not mean this host, so it gets 0: add an entry for \(host)"
+    }
+
+    /// Returns the priority of a host, or nil if it is unclear. Case does not matter, and either the file or the host
+    /// can leave out the domain.
+    func onHost(_ host: String) -> Int? {
         guard case .byHost(let hosts) = self else { return self.highest }
-        let name = ProcessInfo.processInfo.hostName
-        return hosts[name] ?? hosts[String(name.prefix { $0 != "." })] ?? 0
+        func short(_ name: String) -> String { name.prefix { $0 != "." }.lowercased() }
+        let similar = hosts.filter { short($0.key) == short(host) }
+        guard !similar.isEmpty else { return 0 }
+        let matches = [
+            similar.filter { $0.key == host }, similar.filter { $0.key.lowercased() == host.lowercased() },
+            similar.filter { !$0.key.contains(".") || !host.contains(".") },
+        ]
+        let priorities = Set(matches.first { !$0.isEmpty }?.map(\.value) ?? [])
+        return priorities.count == 1 ? priorities.first : nil
     }
 }
 

@@ -1,9 +1,7 @@
 internal import HoldfastCYAML
-import HoldfastJSON
 import HoldfastSettings
 
-/// A YAML document in which every scalar is a text or null. The type of a setting decides what a text means, so `no`
-/// and `010` stay as they are.
+/// A YAML document, with its aliases and merges resolved.
 struct YAMLDocument {
     struct Problem: Error {
         let line: Int
@@ -15,48 +13,77 @@ struct YAMLDocument {
     /// that the number of empty values is limited too.
     static let largestSize = 2 << 20
 
-    private(set) var root = JSONValue.null
+    private(set) var root = YAMLValue.null
     /// The line of each key, counted from 1.
     private(set) var lines: [SettingKey: Int] = [:]
-    private var anchors: [String: (value: JSONValue, size: Int)] = [:]
+    /// The lists in which some commas have a space after them and others do not, as in `[worker, --queues=a,b]`.
+    private(set) var unevenLists: Set<SettingKey> = []
+    private let source: [ArraySlice<UInt8>]
+    private var anchors: [String: (value: YAMLValue, size: Int)] = [:]
     private var size = 0
 
     init(_ bytes: [UInt8]) throws(Problem) {
+        self.source = bytes.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
         let parser = EventParser(bytes)
-        while case let event = try parser.next(), event.type != YAML_STREAM_END_EVENT {
-            guard event.type == YAML_DOCUMENT_START_EVENT else { continue }
-            guard self.size == 0 else {
-                throw Problem(line: event.line, text: "a second document begins here: remove the line ---")
+        do throws(Problem) {
+            while case let event = try parser.next(), event.type != YAML_STREAM_END_EVENT {
+                guard event.type == YAML_DOCUMENT_START_EVENT else { continue }
+                guard self.size == 0 else {
+                    throw Problem(line: event.line, text: "a second document begins here: remove the line ---")
+                }
+                let first = try parser.next()
+                self.root = try self.value(of: first, at: [], from: parser)
+                guard self.root.isNull || self.root.members != nil else {
+                    throw Problem(
+                        line: first.line,
+                        text: "write the name of each program with a colon and a space, as in 'web: ./server'"
+                    )
+                }
             }
-            self.root = try self.value(of: parser.next(), at: [], from: parser)
+        } catch {
+            // An invisible character is the most likely cause of an error in its line, or in the next one.
+            for line in [error.line, parser.contextLine ?? error.line, error.line - 1] {
+                let code = String(self.text(ofLine: line).prefix { $0 != "#" })
+                if let text = code.invisibleCharacterProblem { throw Problem(line: line, text: text) }
+            }
+            throw error
         }
     }
 
+    /// Returns a line as it is written, counted from 1.
+    func text(ofLine line: Int) -> String {
+        self.source.indices.contains(line - 1)
+            ? String(
+                decoding: self.source[line - 1].trimmingPrefix(line == 1 ? "\u{FEFF}".utf8 : "".utf8),
+                as: UTF8.self
+            ) : ""
+    }
+
     private mutating func value(of event: EventParser.Event, at key: SettingKey, from parser: EventParser)
-        throws(Problem) -> JSONValue
+        throws(Problem) -> YAMLValue
     {
         func problem(_ text: String) -> Problem { Problem(line: event.line, text: text) }
         let tooDeep = "the values are nested more than \(Self.deepestLevel) levels deep: check the indentation"
         guard key.count <= Self.deepestLevel else { throw problem(tooDeep) }
         guard !event.hasTag else { throw problem("a value must not begin with '!': put it in quotes") }
         let before = self.size
-        let value: JSONValue
+        let value: YAMLValue
         switch event.type {
         case YAML_ALIAS_EVENT:
             guard let target = self.anchors[event.text] else {
                 throw problem("there is no anchor &\(event.text): define it above this line")
             }
-            guard key.count + Self.depth(of: target.value) <= Self.deepestLevel else { throw problem(tooDeep) }
+            guard key.count + target.value.depth <= Self.deepestLevel else { throw problem(tooDeep) }
             value = target.value
             self.size += target.size
-        case YAML_SEQUENCE_START_EVENT:
-            var elements: [JSONValue] = []
-            while case let next = try parser.next(), next.type != YAML_SEQUENCE_END_EVENT {
-                elements.append(try self.value(of: next, at: key + ["\(elements.count)"], from: parser))
-            }
-            value = .array(elements)
-        case YAML_MAPPING_START_EVENT: value = .object(try self.mapping(at: key, from: parser))
-        default: value = event.isPlain && event.text.isEmpty ? .null : .string(event.text)
+        case YAML_SEQUENCE_START_EVENT: value = try self.list(at: key, from: parser)
+        case YAML_MAPPING_START_EVENT: value = try self.mapping(at: key, from: parser)
+        case _ where event.isPlain && ["", "~", "null", "Null", "NULL"].contains(event.text): value = .null
+        default:
+            // YAML removes only plain spaces around a value.
+            let ends = String(event.text.unicodeScalars.prefix(1)) + String(event.text.unicodeScalars.suffix(1))
+            if event.isPlain, let text = ends.invisibleCharacterProblem { throw problem(text) }
+            value = .text(event.text, isPlain: event.isPlain)
         }
         self.size += event.text.utf8.count + 16
         guard self.size <= Self.largestSize else {
@@ -66,37 +93,72 @@ struct YAMLDocument {
         return value
     }
 
-    private mutating func mapping(at parent: SettingKey, from parser: EventParser) throws(Problem) -> JSONObject {
-        var object = JSONObject()
+    private mutating func list(at key: SettingKey, from parser: EventParser) throws(Problem) -> YAMLValue {
+        var elements: [YAMLValue] = []
+        var previous: EventParser.Event?
+        var (hasBareComma, hasSpace) = (false, false)
+        while case let next = try parser.next(), next.type != YAML_SEQUENCE_END_EVENT {
+            elements.append(try self.value(of: next, at: key + ["\(elements.count)"], from: parser))
+            if let previous {
+                let gap = next.characters.lowerBound - previous.characters.upperBound
+                hasBareComma = hasBareComma || gap == 1 && previous.isPlain && next.isPlain
+                hasSpace = hasSpace || gap > 1
+            }
+            previous = next
+        }
+        if hasBareComma, hasSpace { self.unevenLists.insert(key) }
+        return .list(elements)
+    }
+
+    private mutating func mapping(at parent: SettingKey, from parser: EventParser) throws(Problem) -> YAMLValue {
+        var members: [(key: String, value: YAMLValue)] = []
+        var positions: [String: Int] = [:]
         while case let name = try parser.next(), name.type != YAML_MAPPING_END_EVENT {
+            func problem(_ text: String) -> Problem { Problem(line: name.line, text: text) }
             let key = parent + [name.text]
-            guard name.type == YAML_SCALAR_EVENT else {
-                throw Problem(line: name.line, text: "a key must be a text: put it in quotes")
+            guard name.type == YAML_SCALAR_EVENT else { throw problem("a key must be a text: put it in quotes") }
+            if let text = name.text.invisibleCharacterProblem { throw problem(text) }
+            // In `{command: worker --queues=a,b}`, YAML takes `b` for a key without a value.
+            guard !name.lacksColon else {
+                throw problem(
+                    "\"\(name.text)\" stands alone in braces: put a value that contains a comma in quotes, and write a colon and a space after each key"
+                )
             }
             if let first = self.lines.updateValue(name.line, forKey: key) {
-                throw Problem(
-                    line: name.line,
-                    text: "\"\(name.text)\" is already in line \(first): remove or rename one of them"
-                )
+                throw problem("\"\(name.text)\" is already in line \(first): remove or rename one of them")
             }
             self.size += name.text.utf8.count
             let value = try self.value(of: parser.next(), at: key, from: parser)
-            guard name.text == "<<" else {
-                object[name.text] = value
-                continue
-            }
-            for defaults in value.array ?? [value] {
-                guard let members = defaults.object else {
-                    throw Problem(line: name.line, text: "<< must refer to keys and values")
+            let isMerge = name.text == "<<"
+            let additions = isMerge ? value.elements ?? [value] : [.mapping([(name.text, value)])]
+            for addition in additions where !addition.isNull {
+                guard let added = addition.members else { throw problem("<< must refer to keys and values") }
+                for member in added {
+                    if let position = positions[member.key] {
+                        if !isMerge { members[position] = member }
+                    } else {
+                        positions[member.key] = members.count
+                        members.append(member)
+                    }
                 }
-                for member in members where object[member.key] == nil { object[member.key] = member.value }
             }
         }
-        return object
+        return .mapping(members)
     }
+}
 
-    private static func depth(of value: JSONValue) -> Int {
-        (value.array ?? value.object?.map(\.value))?.map { 1 + Self.depth(of: $0) }.max() ?? 0
+extension String {
+    /// Names the first character that looks like a space or like nothing, but is text for YAML and for the shell. Such
+    /// characters come from web pages and word processors.
+    var invisibleCharacterProblem: String? {
+        let scalar = self.unicodeScalars.first {
+            !$0.isASCII && ($0.properties.isWhitespace || ["\u{200B}", "\u{2060}", "\u{FEFF}"].contains($0))
+        }
+        guard let scalar else { return nil }
+        let digits = String(scalar.value, radix: 16, uppercase: true)
+        let code = "U+" + String(repeating: "0", count: 4 - digits.count) + digits
+        let name = scalar == "\u{A0}" ? "a no-break space" : "an invisible character"
+        return "the text contains \(name) (\(code)): remove it, or type a plain space instead"
     }
 }
 
@@ -105,11 +167,15 @@ private final class EventParser {
     struct Event {
         let type: yaml_event_type_t
         let line: Int
+        /// The position in the document.
+        let characters: Range<Int>
         /// The text of a scalar, or the name of an alias.
         var text = ""
         var anchor: String?
         var isPlain = false
         var hasTag = false
+        /// Whether this is a key in braces that no colon follows.
+        var lacksColon = false
     }
 
     // The parser stores pointers to itself and to its input, so neither may move.
@@ -133,7 +199,11 @@ private final class EventParser {
         var raw = yaml_event_t()
         guard yaml_parser_parse(self.parser, &raw) == 1 else { throw self.problem }
         defer { yaml_event_delete(&raw) }
-        var event = Event(type: raw.type, line: raw.start_mark.line + 1)
+        var event = Event(
+            type: raw.type,
+            line: raw.start_mark.line + 1,
+            characters: raw.start_mark.index..<max(raw.start_mark.index, raw.end_mark.index)
+        )
         var (anchor, tag): (UnsafeMutablePointer<UInt8>?, UnsafeMutablePointer<UInt8>?) = (nil, nil)
         switch raw.type {
         case YAML_ALIAS_EVENT: event.text = String(cString: raw.data.alias.anchor)
@@ -144,11 +214,15 @@ private final class EventParser {
             (anchor, tag) = (scalar.anchor, scalar.tag)
             event.text = String(decoding: UnsafeBufferPointer(start: scalar.value, count: scalar.length), as: UTF8.self)
             event.isPlain = scalar.style == YAML_PLAIN_SCALAR_STYLE
+            event.lacksColon = self.parser.pointee.state == YAML_PARSE_FLOW_MAPPING_EMPTY_VALUE_STATE
         default: break
         }
         (event.anchor, event.hasTag) = (anchor.map { String(cString: $0) }, tag != nil)
         return event
     }
+
+    /// After a syntax error, the line in which the unfinished part begins.
+    var contextLine: Int? { self.parser.pointee.context == nil ? nil : self.parser.pointee.context_mark.line + 1 }
 
     private var problem: YAMLDocument.Problem {
         let parser = self.parser.pointee

@@ -24,8 +24,12 @@ for key, meaning in meanings: assert keys[key]["description"] == meaning, key
 for text in re.findall(r"(?s)```yaml\n(.*?)```", guide) + [file.read_text() for file in root.glob("Examples/Stack/*.yaml")]:
     assert check(text).returncode == 0
 for key, rule in keys.items():
-    values = [[{}]]
+    values = [[{}]] + [None] * (key != "lease")
     if "minimum" in rule: values += [rule["minimum"] - 1, rule["minimum"], rule["maximum"], rule["maximum"] + 1]
-    if rule.get("type") == "boolean": values += [True, "perhaps"]
+    if "boolean" in rule.get("type", []): values += [True, "perhaps"]
     if rule.get("$ref", "").endswith("duration"): values += ["2s", "2500ms", "0m4.5s", 5, "5", "5 seconds"]
     for value in values: check(json.dumps({"a": {"command": "x", "lease": "a", "priority": 1, key: value}}))
+for key in keys: check(json.dumps({"a": "x", key: "x"}))
+for program in [True, 1, "true", {"command": "x", "lease": None, "holder": None}, {"command": "x", "lease": None, "holder": "a"},
+                {"command": "x", "lease": False}, {"command": "x", "probe": False}, {"command": "x", "environment": {"A": None}}]:
+    check(json.dumps({"a": program, "lease": {"command": "x"}}))
