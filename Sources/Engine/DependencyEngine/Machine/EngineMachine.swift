@@ -220,7 +220,8 @@ extension EngineMachine {
     }
 
     mutating func failNotReady(_ id: ManifoldID, waitingFor: String?) {
-        let message = self.notReadyText(id, waitingFor: waitingFor)
+        let remedy = self.nodes[id].manifold?.isFromFile == true ? #"; if it needs longer, raise "start-timeout""# : ""
+        let message = self.notReadyText(id, waitingFor: waitingFor) + remedy
         self.failRunning(id, MachineFailure(kind: .failed, message: message), .readyTooSlow)
     }
 
