@@ -1,6 +1,8 @@
 import json
+import math
 import os
 import re
+import shlex
 import ssl
 import stat
 from dataclasses import dataclass, field
@@ -9,6 +11,8 @@ from urllib.parse import quote
 from ._errors import ConfigurationError
 
 MOST_CONTROLLERS = 100
+DEEPEST_LEVEL = 64
+ADDRESS = re.compile(r"(?:[\w.-]{1,253}|\[(?=.*:.*\])[\w.:%-]{1,253}\]):0*([0-9]{1,5})", re.ASCII)
 
 
 @dataclass(frozen=True)
@@ -26,7 +30,7 @@ class Configuration:
 
 def load(path: str) -> Configuration:
     try:
-        return _parse(json.loads(_read(path)))
+        return _parse(_decode(_read(path)))
     except (OSError, ValueError, RecursionError) as error:
         raise ConfigurationError(f"cannot use {path} as a client configuration: {error}") from error
 
@@ -37,9 +41,44 @@ def _read(path: str) -> bytes:
         raise ValueError("it must be a file of at most 1 MiB")
     # Containers get their secrets as read-only mounts, often with permissions that the user cannot change.
     if status.st_mode & 0o037 and not os.statvfs(path).f_flag & os.ST_RDONLY:
-        raise ValueError(f"other users can access it: run chmod 600 {path}")
+        raise ValueError(f"other users can access it: run chmod 600 {shlex.quote(path)}")
     with open(path, "rb") as file:
         return file.read()
+
+
+def _decode(content: bytes) -> object:
+    """Accepts the same JSON as the command `holdfast`. `tests/client-files.json` has examples, which test both."""
+    try:
+        text = content.decode("utf-8-sig")
+    except UnicodeDecodeError as error:
+        line = error.object.count(b"\n", 0, error.start) + 1
+        raise ValueError(f"malformed JSON in line {line}: save the file as UTF-8") from error
+    values = json.loads(text, object_pairs_hook=_object, parse_int=_number, parse_float=_number, parse_constant=_number)
+    if _depth(values) > DEEPEST_LEVEL:
+        raise ValueError(f"it is nested deeper than {DEEPEST_LEVEL}")
+    if re.search("[\ud800-\udfff]", json.dumps(values, ensure_ascii=False)):
+        raise ValueError("it has an escaped surrogate without its other half")
+    return values
+
+
+def _object(members: list[tuple[str, object]]) -> dict[str, object]:
+    values: dict[str, object] = {}
+    for key, value in members:
+        if key in values:
+            raise ValueError(f"the key {json.dumps(key)} occurs twice in one object")
+        values[key] = value
+    return values
+
+
+def _number(text: str) -> float:
+    if not math.isfinite(number := float(text)):
+        raise ValueError(f"{text[:20]} is too large, or not a number")
+    return number
+
+
+def _depth(value: object) -> int:
+    parts = list(value.values()) if isinstance(value, dict) else value
+    return 1 + max(map(_depth, parts), default=0) if isinstance(parts, list) else 0
 
 
 def _parse(values: object) -> Configuration:
@@ -54,17 +93,23 @@ def _parse(values: object) -> Configuration:
     if len(controllers) > MOST_CONTROLLERS:
         raise ValueError(f'"controllers" has {len(controllers)} addresses: list at most {MOST_CONTROLLERS}')
     for address in controllers:
-        match = re.fullmatch(r"(?:[\w.-]+|\[[0-9a-fA-F:.]+\]):([0-9]+)", str(address))
+        match = ADDRESS.fullmatch(address) if isinstance(address, str) else None
         if not match or not 0 < int(match[1]) < 65536:
-            raise ValueError(f'"{address}" in "controllers" must be host:port')
+            raise ValueError(f'{json.dumps(address)} in "controllers" must be host:port')
+    if "-" not in values["account"]:
+        raise ValueError('"account" must be a tag such as user-admin')
+    if not values["token"]:
+        raise ValueError('"token" is empty')
 
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     server_name = None
     if values["ca-certificate"] == "system":
         tls.load_default_certs()
     else:
+        # PEM allows any comment around a certificate, but `ssl` accepts only ASCII.
+        pem = values["ca-certificate"].replace("\ufeff", "").encode("ascii", "replace").decode()
         try:
-            tls.load_verify_locations(cadata=values["ca-certificate"])
+            tls.load_verify_locations(cadata=pem)
         except (ssl.SSLError, TypeError, ValueError) as error:
             raise ValueError('"ca-certificate" must be a PEM certificate or "system"') from error
         # Certificates from the cluster's own authority are valid under any address.

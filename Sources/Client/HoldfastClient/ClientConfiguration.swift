@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Glibc
+import HoldfastJSON
 import HoldfastUtilities
 package import NIOSSL
 
@@ -44,12 +45,11 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
         let data = try Self.read(path)
         let configuration: ClientConfiguration
         do {
-            configuration = try JSONDecoder().decode(ClientConfiguration.self, from: data)
+            configuration = try JSONFile(data).decoded(as: ClientConfiguration.self)
         } catch {
-            let problem = (error as? DecodingError).map(Self.describe) ?? "\(error)"
             throw LeaseClientError(
                 .configuration,
-                "\(path) is not a valid client configuration: \(problem)",
+                "\(path) is not a valid client configuration: \(error)",
                 cause: error
             )
         }
@@ -110,8 +110,7 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
             "\"controllers\" has \(self.controllers.count) addresses: list at most \(Self.mostControllers)"
         )
         for address in self.controllers {
-            let port = (try? HostAndPort(address))?.port ?? 0
-            try require(port > 0, "\"\(address)\" in \"controllers\" is not host:port")
+            try require(Self.isAddress(address), "\"\(address)\" in \"controllers\" is not host:port")
         }
         try require(
             self.caCertificate == "system" || self.caCertificate.contains("-----BEGIN CERTIFICATE-----"),
@@ -133,7 +132,7 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
         var mount = statvfs()
         guard status.st_mode & 0o037 == 0 || statvfs(path, &mount) == 0 && UInt(mount.f_flag) & UInt(ST_RDONLY) != 0
         else {
-            throw failure("is accessible to other users than its owner: run chmod 600 \(path)")
+            throw failure("is accessible to other users than its owner: run chmod 600 \(path.quotedForShell)")
         }
         guard faccessat(AT_FDCWD, path, R_OK, AT_EACCESS) == 0 else {
             throw failure(
@@ -143,13 +142,12 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
         do { return try Data(contentsOf: URL(filePath: path)) } catch { throw failure("cannot be read: \(error)") }
     }
 
-    private static func describe(_ error: DecodingError) -> String {
-        switch error {
-        case .keyNotFound(let key, _): "\"\(key.stringValue)\" is missing"
-        case .typeMismatch(_, let context), .valueNotFound(_, let context):
-            "\"\(context.codingPath.map(\.stringValue).joined(separator: "."))\" has the wrong type"
-        default: "it is not JSON"
-        }
+    /// Whether the text is a host name or an IP address, followed by a port.
+    private static func isAddress(_ text: String) -> Bool {
+        guard let address = try? HostAndPort(text), address.port > 0 else { return false }
+        let punctuation = text.hasPrefix("[") ? "._-:%" : "._-"
+        return address.host.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || punctuation.contains($0)) }
+            && text.hasPrefix("[") == address.host.contains(":") && !text.contains(":+")
     }
 }
 
@@ -171,7 +169,7 @@ extension ClientConfiguration {
     }
 
     private func authorities() throws -> [NIOSSLCertificate] {
-        try NIOSSLCertificate.fromPEMBytes(Array(self.caCertificate.utf8))
+        try NIOSSLCertificate.fromPEMBytes(Array(self.caCertificate.withoutByteOrderMarks.utf8))
     }
 
     /// Whether every trusted certificate authority was created by a Holdfast cluster. If so, the client does not

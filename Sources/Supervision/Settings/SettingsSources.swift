@@ -57,13 +57,7 @@ struct SettingsSources: Sendable {
     init(untyped object: JSONObject) { (self.file, self.isUntyped) = (object, true) }
 
     init(file bytes: [UInt8]) throws(ConfigurationError) {
-        let value: JSONValue
-        do { value = try JSONValue.parse(bytes) } catch {
-            let line = bytes.prefix(error.offset).count { $0 == UInt8(ascii: "\n") } + 1
-            throw ConfigurationError("malformed JSON in line \(line): \(error.reason.sentence)")
-        }
-        guard let object = value.object else { throw ConfigurationError("the content must be a JSON object") }
-        self.file = object
+        do { self.file = try JSONFile(bytes).object } catch { throw ConfigurationError(error.description) }
     }
 
     init(agent: String, path: String?, environment: [String: String]) throws {
@@ -94,7 +88,8 @@ struct SettingsSources: Sendable {
         if let text = self.variables[name] { return (text, .variable(self.prefix + name)) }
         guard let file = self.credentials[name] else { return nil }
         do {
-            guard let text = String(validating: try Self.read(file.path), as: UTF8.self) else {
+            guard let text = String(validating: try Self.read(file.path).trimmingPrefix("\u{FEFF}".utf8), as: UTF8.self)
+            else {
                 throw ConfigurationError("it must be UTF-8 text")
             }
             return (text.last?.isNewline == true ? String(text.dropLast()) : text, .credential(file))

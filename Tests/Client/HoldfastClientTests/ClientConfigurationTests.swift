@@ -8,8 +8,12 @@ import Testing
 struct ClientConfigurationTests {
     /// Writes `text` to a new file with these permissions, and reads it as a configuration.
     private func load(_ text: String, permissions: Int16 = 0o600) throws -> ClientConfiguration {
-        let path = FileManager.default.temporaryDirectory.appending(path: "holdfast-\(UUID().uuidString).json").path
-        _ = FileManager.default.createFile(atPath: path, contents: Data(text.utf8))
+        try self.load(Data(text.utf8), permissions: permissions)
+    }
+
+    private func load(_ content: Data, permissions: Int16 = 0o600) throws -> ClientConfiguration {
+        let path = FileManager.default.temporaryDirectory.appending(path: "holdfast \(UUID().uuidString).json").path
+        _ = FileManager.default.createFile(atPath: path, contents: content)
         defer { try? FileManager.default.removeItem(atPath: path) }
         try FileManager.default.setAttributes([.posixPermissions: permissions], ofItemAtPath: path)
         return try ClientConfiguration.load(path: path)
@@ -50,7 +54,7 @@ struct ClientConfigurationTests {
     )
     func permissions(mode: Int) throws {
         let text = try self.text()
-        #expect(self.message { try self.load(text, permissions: Int16(mode)) }?.contains("chmod 600") == true)
+        #expect(self.message { try self.load(text, permissions: Int16(mode)) }?.contains("chmod 600 '/") == true)
     }
 
     @Test("a file and a configuration can have at most 100 addresses")
@@ -64,7 +68,7 @@ struct ClientConfigurationTests {
 
     @Test("the error for an invalid file names the invalid member")
     func wrong() throws {
-        #expect(self.message { try self.load("not json") }?.contains("is not JSON") == true)
+        #expect(self.message { try self.load("not json") }?.contains("malformed JSON in line 1") == true)
         #expect(self.message { try self.load("{}") }?.contains("is missing") == true)
         #expect(
             self.message { try self.load(#"{"controllers": 1}"#) }?.contains("\"controllers\" has the wrong type")
@@ -86,6 +90,36 @@ struct ClientConfigurationTests {
                 == true
         )
         #expect(self.message { try ClientConfiguration.load(path: "/tmp") }?.contains("is not a file") == true)
+    }
+
+    /// A change of a sample. If the result must be refused, `error` is a part of the message.
+    private struct Row: Decodable {
+        let name, replace, with: String
+        let encoding, error: String?
+    }
+
+    @Test("the Swift client accepts and refuses the same files as the Python client")
+    func sharedTable() throws {
+        let root = URL(filePath: #filePath).appending(path: "../../../..").standardized
+        let sample = try String(
+            contentsOf: root.appending(path: "Tests/Samples/1.0.0-rc.2/client.json"),
+            encoding: .utf8
+        )
+        let table = try Data(contentsOf: root.appending(path: "Clients/python/tests/client-files.json"))
+        let token = try self.load(sample).token
+        for row in try JSONDecoder().decode([Row].self, from: table) {
+            let text = sample.replacing(row.replace, with: row.with)
+            let encodings: [String?: String.Encoding] = ["utf-16-le": .utf16LittleEndian, "latin-1": .isoLatin1]
+            let content = try #require(text.data(using: encodings[row.encoding] ?? .utf8))
+            let message = self.message {
+                let configuration = try self.load(content)
+                _ = try configuration.makeTLSContext()
+                #expect(configuration.token == token && configuration.trustsOnlyCluster, "\(row.name)")
+                return configuration
+            }
+            let isExpected = row.error.map { message != nil && ($0.isEmpty || message?.contains($0) == true) }
+            #expect(isExpected ?? (message == nil), "\(row.name): \(message ?? "accepted")")
+        }
     }
 
     @Test("the description of a configuration does not contain the token")

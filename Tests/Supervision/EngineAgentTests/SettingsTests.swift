@@ -147,11 +147,18 @@ import Testing
             (#"{"workers": 0}"#, #""workers" must be at least 1"#),
             (#"{"log-level": "loud"}"#, #""log-level" must be one of"#),
             ("{\n\n,}", "malformed JSON in line 3"),
+            ("\u{FEFF}{\r\n\"workers\": 1,}", "malformed JSON in line 2: found '}', expected a key; remove the comma"),
         ]
     )
     func invalid(text: String, message: String) throws {
         let error = try #require(throws: ConfigurationError.self) { try self.load(text) }
         #expect(error.description.contains(".json: \(message)"))
+    }
+
+    @Test("a byte order mark does no harm in the file or in a credential")
+    func byteOrderMark() throws {
+        let settings = try self.load("\u{FEFF}{\"spareCount\": 2}", credentials: ["note": "\u{FEFF}text\r\n"]).value
+        #expect(settings.spareCount == 2 && settings.note == "text")
     }
 
     @Test("a file and a credential may have 1 MiB")
