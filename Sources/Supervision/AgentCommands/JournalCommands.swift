@@ -284,8 +284,7 @@ extension JournalEntry {
         guard line.hasControlCharacters else { return line }
         // Remove the codes for colours. Indent further lines, so that they cannot be mistaken for separate entries.
         let plain = line.utf8.contains(0x1B) ? line.replacing(/\e\[[0-9;]*m/, with: "") : line
-        return plain.split(separator: "\n", omittingEmptySubsequences: false)
-            .map { String($0).replacing("\t", with: "    ").replacingControlCharacters }.joined(separator: "\n    ")
+        return plain.escapedForTerminal.replacing("\t", with: "    ").replacing("\n", with: "\n    ")
     }
 
     fileprivate var json: JSONValue {

@@ -170,7 +170,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
                 Terminal.printError("warning: \(warning)")
             }
             if showsValues {
-                Terminal.write(settings.table.map { "\($0.key) = \($0.value) (\($0.source))\n" }.joined())
+                for row in settings.table { Terminal.printResult("\(row.key) = \(row.value) (\(row.source))") }
             }
             try control.plugins?.requireAll()
             let manifolds = await control.engine.report().manifolds

@@ -1,11 +1,12 @@
 import ArgumentParser
 import Glibc
+import HoldfastUtilities
 
 /// An error with a message for the user.
 package struct CommandError: Error, CustomStringConvertible {
     package let description: String
 
-    package init(_ description: String) { self.description = description }
+    package init(_ description: String) { self.description = description.escapedForTerminal }
 
     package init(_ problem: String, errno: Int32) { self.init("\(problem): \(String(cString: strerror(errno)))") }
 }
@@ -24,7 +25,8 @@ package struct OutputOptions: ParsableArguments, Sendable {
     /// Prints the result on standard output.
     package func print(json: @autoclosure () -> String, text: @autoclosure () -> String) throws {
         // Writing fails if the program that reads the output has ended.
-        guard Terminal.write((self.format == .json ? json() : text()) + "\n") else { throw ExitCode.failure }
+        let isWritten = self.format == .json ? Terminal.write(json() + "\n") : Terminal.printResult(text())
+        guard isWritten else { throw ExitCode.failure }
     }
 
     /// Prints `text` as an error on standard error. With `--format json`, also prints `json` on standard output.

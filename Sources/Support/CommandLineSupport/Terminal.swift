@@ -1,7 +1,10 @@
 import Glibc
+import HoldfastUtilities
 
 /// Writes text and error messages for command-line programs, and formats tables.
 package enum Terminal {
+    private static let (bold, regular) = ("\u{1B}[1m", "\u{1B}[0m")
+
     /// Whether standard error is a terminal.
     package static var isStandardErrorTerminal: Bool { isatty(STDERR_FILENO) == 1 }
 
@@ -16,7 +19,19 @@ package enum Terminal {
     /// `holdfast: no controller answers`.
     package static func printError(_ message: String) {
         let program = CommandLine.arguments.first?.split(separator: "/").last ?? "error"
-        Self.write("\(program): \(message)\n", toStandardError: true)
+        Self.write("\(program): \(message.escapedForTerminal)\n", toStandardError: true)
+    }
+
+    /// Writes the result of a command to standard output, followed by a line feed. Spells out control characters,
+    /// except those that make the header of a `table` bold.
+    ///
+    /// - Returns: false if the text could not be written.
+    @discardableResult
+    package static func printResult(_ text: String) -> Bool {
+        let styles = Self.hasStyles ? [Self.bold, Self.regular] : []
+        return Self.write(
+            styles.reduce(text.escapedForTerminal) { $0.replacing($1.escapedForTerminal, with: $1) } + "\n"
+        )
     }
 
     /// Writes text to standard output or standard error immediately, without a buffer.
@@ -42,10 +57,9 @@ package enum Terminal {
     ///
     /// - Parameter header: the titles of the columns, or an empty array for a table without a header.
     package static func table(_ header: [String], _ rows: [[String]]) -> String {
-        // Replace control characters with spaces. Cells can contain text from other programs, and control characters in
-        // it could break the table or change the settings of the terminal.
-        let rows: [[String]] = (header.isEmpty ? rows : [header] + rows).map {
-            $0.map { $0.replacingControlCharacters }
+        // Cells can contain text from other programs, whose control characters would break the table.
+        let rows: [[String]] = (header.isEmpty ? rows : [header] + rows).map { row in
+            row.map { $0.hasControlCharacters ? $0.escapedForTerminal.replacing(/[\n\t]/, with: " ") : $0 }
         }
         let columns: Int = rows.map(\.count).max() ?? 0
         var widths = [Int](repeating: 0, count: columns)
@@ -58,16 +72,7 @@ package enum Terminal {
             }
             return padded.joined() + (row.last ?? "")
         }
-        if !header.isEmpty, Self.hasStyles { lines[0] = "\u{1B}[1m\(lines[0])\u{1B}[0m" }
+        if !header.isEmpty, Self.hasStyles { lines[0] = Self.bold + lines[0] + Self.regular }
         return lines.joined(separator: "\n")
-    }
-}
-
-extension String {
-    /// A copy of this string in which each control character is replaced with a space.
-    package var replacingControlCharacters: String {
-        String(
-            String.UnicodeScalarView(self.unicodeScalars.map { $0.properties.generalCategory == .control ? " " : $0 })
-        )
     }
 }

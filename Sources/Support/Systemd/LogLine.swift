@@ -37,12 +37,13 @@ public struct LogLine: Sendable {
     /// its key.
     func journalFields(identifier: String) -> [String] {
         let fields = [
-            "MESSAGE=\(printable(self.message))", "PRIORITY=\(self.level.syslogPriority)",
+            "MESSAGE=\(self.message.escapedForTerminal)", "PRIORITY=\(self.level.syslogPriority)",
             "SYSLOG_IDENTIFIER=\(identifier)", "SYSLOG_FACILITY=3",
             "LOGGER=\(self.label)", "CODE_FILE=\(self.file)", "CODE_LINE=\(self.line)", "CODE_FUNC=\(self.function)",
         ]
         return fields
-            + self.metadata.compactMap { key, value in journalFieldName(key).map { "\($0)=\(printable(value))" } }
+            + self.metadata.compactMap { key, value in journalFieldName(key).map { "\($0)=\(value.escapedForTerminal)" }
+            }
     }
 
     /// The line as text for standard error.
@@ -65,19 +66,9 @@ public struct LogLine: Sendable {
             text += "="
             text += value
         }
-        if text.hasControlCharacters { text = printable(text).replacing("\n", with: "\\n") }
+        if text.hasControlCharacters { text = text.escapedForTerminal.replacing("\n", with: "\\n") }
         text += "\n"
         return text
-    }
-}
-
-/// Escapes all control characters except line feeds and tabs. `journalctl` shows a field with such characters as binary
-/// data.
-private func printable(_ text: String) -> String {
-    guard text.hasControlCharacters else { return text }
-    return text.unicodeScalars.reduce(into: "") { result, scalar in
-        let isControl = scalar.properties.generalCategory == .control && scalar != "\n" && scalar != "\t"
-        result += isControl ? scalar.escaped(asASCII: true) : String(scalar)
     }
 }
 

@@ -189,7 +189,7 @@ extension EngineError {
     package static func badName(_ name: String, site: String, remedy: String = "use 1 to 200 printable characters")
         -> Self
     {
-        Self(.badName, [name], "the name \"\(name)\" at \(site) is not valid; \(remedy)")
+        Self(.badName, [name], "the name \"\(name.escapedForTerminal)\" at \(site) is not valid; \(remedy)")
     }
 
     package static func badPolicy(name: String, site: String, problem: String) -> Self {

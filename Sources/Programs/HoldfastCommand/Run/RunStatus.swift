@@ -87,7 +87,7 @@ enum Notices {
     static let thread = SerialThread(name: "notices")
 
     static func print(_ message: String) {
-        Self.thread.async { Terminal.write("holdfast: \(message)\n", toStandardError: true) }
+        Self.thread.async { Terminal.write("holdfast: \(message.escapedForTerminal)\n", toStandardError: true) }
     }
 
     /// Blocks until all messages are printed, but at most for a second. Call this immediately before the process ends.
