@@ -15,7 +15,7 @@ package struct CredentialOptions: ParsableArguments {
             guard let match = argument.wholeMatch(of: /([\w.\-]+)=(.+)/) else {
                 throw ValidationError("write KEY=FILE")
             }
-            return "\(match.1):\(URL(filePath: String(match.2)).absoluteURL.path.replacing("%", with: "%%"))"
+            return "\(match.1):\(URL(filePath: String(match.2)).absoluteURL.path)"
         }
     )
     var entries: [String] = []
@@ -71,9 +71,9 @@ package struct UnitOptions: ParsableArguments {
         // Omit `User=root`, which is the default anyway. If a unit has both that line and a filter for system calls,
         // systemd 257 removes the capability CAP_SETUID, which the agent needs to start programs as other users.
         var settings =
-            self.userUnit || self.sandbox == .keepingPrivileges
-            ? [] : [self.user.map { "User=\($0)" } ?? "DynamicUser=yes"]
-        settings += credentials.entries.map { "LoadCredential=\($0)" }
+            try self.userUnit || self.sandbox == .keepingPrivileges
+            ? [] : [self.user.map { "User=\(try $0.quotedForUnit(as: .value))" } ?? "DynamicUser=yes"]
+        settings += try credentials.entries.map { "LoadCredential=\(try $0.quotedForUnit(as: .value))" }
         settings += [
             "SyslogIdentifier=\(agent)", "WorkingDirectory=%S/\(agent)",
             "RuntimeDirectory=\(agent)",
@@ -81,8 +81,8 @@ package struct UnitOptions: ParsableArguments {
         ]
         var unit = ServiceUnit(
             heading: ["Description=\(agent)"],
-            runCommand: Self.commandLine([program, "run"] + config + listen),
-            checkCommand: Self.commandLine([program, "check"] + config),
+            runCommand: try Self.commandLine([program, "run"] + config + listen),
+            checkCommand: try Self.commandLine([program, "check"] + config),
             settings: settings,
             sandbox: self.sandbox
         )
@@ -90,13 +90,8 @@ package struct UnitOptions: ParsableArguments {
         Terminal.write(unit.text)
     }
 
-    /// Quotes arguments as systemd.service(5) describes.
-    private static func commandLine(_ arguments: [String]) -> String {
-        arguments.map { argument in
-            let escaped = argument.map {
-                ["\\": "\\\\", "\"": "\\\"", "%": "%%", "$": "$$", "\n": "\\n"][$0] ?? String($0)
-            }.joined()
-            return escaped.contains { $0.isWhitespace || $0 == "'" } ? "\"\(escaped)\"" : escaped
-        }.joined(separator: " ")
+    private static func commandLine(_ words: [String]) throws -> String {
+        try words.enumerated().map { try $1.quotedForUnit(as: $0 == 0 ? .executable : .argument) }
+            .joined(separator: " ")
     }
 }
