@@ -90,7 +90,7 @@ struct StackWording: AgentWording {
     }
 
     func line(forSavedPark worker: String, reason: String) -> String {
-        "\(worker) stays \(reason): use the command 'start \(worker)'"
+        "\(worker) stays \(reason): use the command 'start \(worker.quotedForShell)'"
     }
 
     /// Shows only the start, the failure and the stop of a program.
@@ -155,8 +155,8 @@ enum StackCommandWording: CommandWording {
     }
 
     static func text(ofParked program: WorkerProgress.Worker) -> String {
-        guard program.label == "failed" else { return "is stopped: use 'start \(program.name)'" }
+        guard program.label == "failed" else { return "is stopped: use 'start \(program.name.quotedForShell)'" }
         return
-            "has failed: \(program.lastError ?? program.reason ?? "")\nfor all its output, use 'logs \(program.name)'"
+            "has failed: \(program.lastError ?? program.reason ?? "")\nfor all its output, use 'logs \(program.name.quotedForShell)'"
     }
 }

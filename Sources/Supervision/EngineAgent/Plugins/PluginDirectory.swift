@@ -1,4 +1,5 @@
 import Glibc
+import HoldfastUtilities
 
 /// A directory that contains plugins. Each file `*.so` is a plugin, except hidden files and files in subdirectories.
 package struct PluginDirectory: Sendable, Hashable {
@@ -119,7 +120,7 @@ package enum PluginDirectoryError: Error, Sendable, Hashable, CustomStringConver
             "the directory \(path) cannot be read (\(String(cString: strerror(code)))): check its permissions"
         case .writableByOthers(let path, let problem):
             "the directory \(path) \(problem), so other users could run code in this program: "
-                + "change its owner to root and run chmod go-w \(path)"
+                + "change its owner to root and run chmod go-w \(path.quotedForShell)"
         case .tooMany(let path, let limit):
             "the directory \(path) contains more than \(limit) files to load: remove some"
         }
