@@ -27,6 +27,7 @@ struct RunningStack: Supervised {
 
     /// Reads the files, and installs the programs.
     init(_ command: RunStack, in process: AgentProcess) async throws {
+        let source = try command.files.source()
         let (location, state) = (command.files.location, command.state.directory(of: HoldfastAgent.name))
         try await command.address.lockIfPossible {
             try await command.address.lock(location, selection: command.selection)
@@ -37,7 +38,7 @@ struct RunningStack: Supervised {
             try process.start(version: programVersion, path: command.files.config.path) as LoadedSettings<NoSettings>
         (self.command, self.process, self.location) = (command, process, location)
         self.progress = Locked(StackProgress(logger: process.logger))
-        self.stack = Stack(try command.files.source(), selection: command.selection)
+        self.stack = Stack(source, selection: command.selection)
         self.configured = try await self.stack.makeEngine(
             settings,
             state: state,

@@ -65,10 +65,12 @@ final class Stack: Sendable {
         for warning in new.warnings { logger.warning("\(warning)") }
         for file in new.files where !old.files.contains(where: { $0.name == file.name && $0.checksum == file.checksum })
         {
-            logger.notice("\(file.name) was loaded, with \(file.programs.map(\.name).abbreviated())")
+            logger.notice(
+                "\(self.source.path(of: file.name)) was loaded, with \(file.programs.map(\.name).abbreviated())"
+            )
         }
         for file in old.files where !new.files.contains(where: { $0.name == file.name }) {
-            logger.notice("\(file.name) was removed")
+            logger.notice("\(self.source.path(of: file.name)) was removed")
         }
     }
 

@@ -4,6 +4,7 @@ import Glibc
 import HoldfastAgentCommands
 import HoldfastCommandLineSupport
 import HoldfastStackFiles
+import HoldfastUtilities
 
 /// The option that selects the lines of a stack in the journal.
 struct StackUnit: JournalUnit {
@@ -51,7 +52,9 @@ struct StackAddress: AgentAddress {
             return try await AgentSockets.refuseSecondAgent(at: Self.sockets.service, for: Self.sockets.service)
         }
         guard let other = await Self.sockets.runningAgent(stack: folder) else { return }
-        let start = selection.isEmpty ? "" : "run 'start \(selection.joined(separator: " "))' in that stack, or "
+        let start =
+            selection.isEmpty
+            ? "" : "run 'start \(selection.map(\.quotedForShell).joined(separator: " "))' in that stack, or "
         try await AgentSockets.refuseSecondAgent(
             at: other,
             for: "the stack in \(folder)",
@@ -66,7 +69,7 @@ struct StackAddress: AgentAddress {
         let folder = Self.nearestStack
         func announce(_ folder: String?, _ owner: String = "") {
             Terminal.write(
-                "\(folder.map { "stack \($0)" } ?? "service \(HoldfastAgent.name)")\(owner)\n",
+                "\(folder.map { "stack \($0)" } ?? "service \(HoldfastAgent.name)")\(owner)\n".escapedForTerminal,
                 toStandardError: true
             )
         }
@@ -91,7 +94,7 @@ struct StackAddress: AgentAddress {
     }
 
     /// The current folder and all its parent folders, nearest first.
-    private static var enclosingFolders: [String] {
+    static var enclosingFolders: [String] {
         guard let parts = realPath(of: ".")?.split(separator: "/") else { return [] }
         return (0...parts.count).reversed().map { "/" + parts.prefix($0).joined(separator: "/") }
     }
@@ -101,7 +104,7 @@ struct StackAddress: AgentAddress {
     static var nearestStack: String? {
         let folder = Self.enclosingFolders.first {
             (try? PluginDirectory(path: $0).list(suffixes: [ProgramFiles.stackName]))?.isEmpty == false
-                || Self.sockets.hasStack(in: $0)
+                || !StackOptions.stackNames(in: $0).isEmpty || Self.sockets.hasStack(in: $0)
         }
         return folder.flatMap { StackOptions.isServiceFolder($0) ? nil : $0 }
     }

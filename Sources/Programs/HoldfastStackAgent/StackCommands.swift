@@ -5,6 +5,7 @@ import FoundationEssentials
 import HoldfastCommandLineSupport
 import HoldfastSettings
 import HoldfastSystemd
+import HoldfastUtilities
 
 // The commands that read the stack's files. They need no running agent.
 
@@ -17,7 +18,7 @@ struct RunStack: AsyncParsableCommand {
     @OptionGroup var files: StackOptions
     @OptionGroup var listen: ListenOption
     @OptionGroup var address: StackAddress
-    @OptionGroup(visibility: .hidden) var state: StateOption
+    @OptionGroup var state: StateOption
     @Argument(help: ArgumentHelp("Run only these programs, and what they need.", valueName: "name"))
     var selection: [String] = []
 
@@ -44,7 +45,12 @@ struct CheckStack: AsyncParsableCommand {
             path: self.files.config.path,
             showsValues: self.show
         ) {
-            let stack = Stack(try self.files.source())
+            let source = try self.files.source()
+            // The unit runs this command at each reload, and the journal would show the line as a warning.
+            if !StackOptions.isService {
+                Terminal.write("stack \(source.path.escapedForTerminal)\n", toStandardError: true)
+            }
+            let stack = Stack(source)
             let configured = try await stack.makeEngine($0, logger: $1)
             for warning in stack.warnings { Terminal.printError("warning: \(warning)") }
             return configured

@@ -4,25 +4,26 @@ import EngineAgent
 import FoundationEssentials
 import Glibc
 import HoldfastStackFiles
+import HoldfastUtilities
 
 /// The options that choose the files of a stack.
 struct StackOptions: ParsableArguments, Sendable {
     /// The directory from which the systemd service reads its stack.
     static let serviceFolder = "/etc/holdfast-agent"
+    private static let defaultNames = [ProgramFiles.stackName, "holdfast.yml"]
 
     @OptionGroup(visibility: .hidden) var config: ConfigOption<StackUnit>
     @Option(
         help: ArgumentHelp(
-            "Run the programs that the files in this directory declare. (default: \(Self.serviceFolder))",
-            valueName: "directory",
-            visibility: .hidden
+            "Run the programs that the files in this directory declare, such as NAME.holdfast.yaml.",
+            valueName: "directory"
         )
     )
     var plugins: String?
     @Option(
         name: .shortAndLong,
         help: ArgumentHelp(
-            "The stack. (default: holdfast.yaml in the current folder, or else the files in \(Self.serviceFolder))",
+            "The stack. (default: holdfast.yaml or holdfast.yml in the current folder, or else the files in \(Self.serviceFolder))",
             valueName: "file"
         )
     )
@@ -39,8 +40,17 @@ struct StackOptions: ParsableArguments, Sendable {
 
     /// The single file that declares all programs. Nil if the agent reads a directory instead.
     var stackFile: URL? {
-        let isInFolder = self.plugins == nil && access(ProgramFiles.stackName, F_OK) == 0 && !Self.isServiceFolder(".")
-        return (self.file ?? (isInFolder ? ProgramFiles.stackName : nil)).map { URL(filePath: absolutePath($0)) }
+        let inFolder = self.plugins == nil && !Self.isServiceFolder(".") ? Self.stackNames(in: ".").first : nil
+        return (self.file ?? inFolder).map { URL(filePath: absolutePath($0)) }
+    }
+
+    /// The files in `folder` that the agent would read without an option. It uses the first one. A broken symbolic link
+    /// counts too, so that it causes an error instead of the choice of another stack.
+    static func stackNames(in folder: String) -> [String] {
+        Self.defaultNames.filter {
+            var status = stat()
+            return lstat("\(folder)/\($0)", &status) == 0
+        }
     }
 
     private var directory: String? {
@@ -57,16 +67,41 @@ struct StackOptions: ParsableArguments, Sendable {
 
     /// Returns the files to read. Throws if the user has probably started the agent in the wrong folder.
     func source() throws -> StackSource {
-        if self.directory == nil, !Self.isService {
-            if let folder = StackAddress.nearestStack, access("\(folder)/\(ProgramFiles.stackName)", F_OK) == 0 {
-                throw ConfigurationError("the nearest stack is in \(folder): run this command there")
+        if self.directory == nil, !Self.isService { try Self.requireOnlyServiceStack() }
+        var source = StackSource(
+            directory: self.directory ?? Self.serviceFolder,
+            file: self.stackFile?.lastPathComponent
+        )
+        if self.file == nil, source.file != nil { source.ignored = Array(Self.stackNames(in: ".").dropFirst()) }
+        return source
+    }
+
+    /// Throws unless the stack of the systemd service is the only one that the user can mean.
+    private static func requireOnlyServiceStack() throws {
+        let hasService = access(Self.serviceFolder, F_OK) == 0
+        let service = hasService ? ". For the stack of the service, use --plugins \(Self.serviceFolder)" : ""
+        for (level, folder) in StackAddress.enclosingFolders.enumerated() {
+            if Self.isServiceFolder(folder) { return }
+            guard Self.stackNames(in: folder).isEmpty else {
+                throw ConfigurationError("the nearest stack is in \(folder): run this command there\(service)")
             }
-            if access(Self.serviceFolder, F_OK) != 0 {
-                throw ConfigurationError(
-                    "this folder has no \(ProgramFiles.stackName): create it with a line such as 'web: ./server', or name another file, as in --file Procfile"
-                )
-            }
+            let names = ((try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []).sorted()
+            guard let name = names.first(where: Self.looksLikeStack) else { continue }
+            let (file, directory) = level == 0 ? (name, ".") : ("\(folder)/\(name)", folder)
+            throw ConfigurationError(
+                "this folder has no \(ProgramFiles.stackName): to use \(file), add --file \(file.quotedForShell). For all files NAME.\(ProgramFiles.stackName), add --plugins \(directory.quotedForShell)\(service)"
+            )
         }
-        return StackSource(directory: self.directory ?? Self.serviceFolder, file: self.stackFile?.lastPathComponent)
+        guard hasService else {
+            throw ConfigurationError(
+                "this folder has no \(ProgramFiles.stackName): create it with a line such as 'web: ./server', or name another file, as in --file Procfile"
+            )
+        }
+    }
+
+    private static func looksLikeStack(_ file: String) -> Bool {
+        let name = file.lowercased()
+        return name == "procfile" || name.hasPrefix("procfile.")
+            || !name.hasPrefix(".") && Self.defaultNames.contains(where: name.hasSuffix)
     }
 }

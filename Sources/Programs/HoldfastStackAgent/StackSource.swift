@@ -18,6 +18,13 @@ struct StackSource: Sendable {
     /// The name of the only file, if the agent does not read the whole directory. As with a Makefile, the agent does
     /// not check who can change this file.
     let file: String?
+    /// Other files that the user may have meant instead of `file`.
+    var ignored: [String] = []
+
+    /// The path of the only file, or else of the directory.
+    var path: String { self.file.map(self.path(of:)) ?? self.directory }
+
+    func path(of name: String) -> String { (self.directory == "/" ? "/" : self.directory + "/") + name }
 
     private var isProtected: Bool { self.file == nil && geteuid() == 0 }
 
@@ -61,6 +68,7 @@ struct StackSource: Sendable {
         }
         guard problems.isEmpty else { throw ConfigurationError(problems.joined(separator: "\n")) }
         var warnings = ProgramFiles.likelyMistakes(in: files.flatMap(\.programs))
+        warnings += self.ignored.map { "ignoring \($0), because there is also \(self.path): remove one of them" }
         if self.file == nil {
             warnings += ProgramFiles.warnings(aboutIgnored: try directory.list(suffixes: [".yaml", ".yml"]))
         }

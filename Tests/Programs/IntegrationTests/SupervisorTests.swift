@@ -6,7 +6,7 @@ import Testing
     @Test(
         "a stack behaves as its script describes",
         arguments: [
-            "example", "commands", "outcomes", "output", "container", "keys", "journal", "leases",
+            "example", "files", "commands", "outcomes", "output", "container", "keys", "journal", "leases",
             "interrupted-job", "one-address-family", "stops", "addresses", "upgrade", "old-files",
         ]
     )
