@@ -319,7 +319,7 @@ let package = Package(
 
         // Controller
         library("Sources/Controller/LogStore", ["HoldfastCFileIdentity", "HoldfastConsensus", sqlite, zlib]),
-        library("Sources/Controller/ClusterIdentity", ["HoldfastFormats", nioSSL, openSSL]),
+        library("Sources/Controller/ClusterIdentity", ["HoldfastFormats", "HoldfastJSON", nioSSL, openSSL]),
         library(
             "Sources/Controller/PeerLink",
             [

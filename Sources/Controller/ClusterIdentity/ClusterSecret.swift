@@ -1,4 +1,5 @@
 package import FoundationEssentials
+import HoldfastJSON
 package import NIOSSL
 
 /// The credentials that an empty controller (one without data) needs to create ("found") a cluster or to join one. The
@@ -60,16 +61,18 @@ package struct ClusterSecret: Sendable, Codable {
         guard let data = try? Data(contentsOf: URL(filePath: path), options: .mappedIfSafe) else {
             throw IdentityError(.inaccessible, "cannot read \(path): check \"cluster-secret\" and the permissions")
         }
-        guard data.count <= Self.largestFile, let secret = try? JSONDecoder().decode(Self.self, from: data),
-            secret.accounts.allSatisfy(\.isValid),
-            (try? Certificate(pem: secret.certificate).belongs(to: PrivateKey(pem: secret.key))) == true
-        else {
-            throw IdentityError(
+        func malformed(_ cause: String) -> IdentityError {
+            IdentityError(
                 .malformed,
-                "\(path) is not a cluster's secret: use the output of 'holdfastd secret show' on a member, or 'holdfastd secret create' for a new cluster"
+                "\(path) is not a cluster's secret (\(cause)): use the output of 'holdfastd secret show' on a member, or 'holdfastd secret create' for a new cluster"
             )
         }
-        self = secret
+        guard data.count <= Self.largestFile else { throw malformed("it has more than \(Self.largestFile) bytes") }
+        do { self = try JSONFile(data).decoded(as: Self.self) } catch { throw malformed(error.description) }
+        guard self.accounts.allSatisfy(\.isValid) else { throw malformed("\"accounts\" has an invalid name or hash") }
+        guard self.hasSameAuthority(as: self) else {
+            throw malformed("\"ca-certificate\" and \"ca-key\" must be a PEM certificate and its key")
+        }
     }
 
     package var authority: CertificateAndKey { CertificateAndKey(certificate: self.certificate, privateKey: self.key) }
