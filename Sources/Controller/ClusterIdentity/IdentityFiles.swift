@@ -208,7 +208,7 @@ package struct IdentityFiles: Sendable, Hashable {
                 "\(path) cannot be read: check the disk, and its owner, permissions and size"
             )
         }
-        return String(decoding: data, as: UTF8.self)
+        return String(decoding: data, as: UTF8.self).withoutByteOrderMarks
     }
 
     private static let largestFile = 1 << 20
