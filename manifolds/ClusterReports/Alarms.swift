@@ -253,7 +253,7 @@ extension ClusterView {
                     alert: "HoldfastWorkerDown",
                     isCritical: true,
                     text: "Controller \(id) cannot serve, because \(problem).",
-                    remedy: "Run 'holdfast engine why \(worker) --controller \(id)'."
+                    remedy: "Run 'holdfast engine why \(worker.quotedForShell) --controller \(id)'."
                 )
             )
         }
@@ -309,7 +309,7 @@ extension Alarm {
             case .parked:
                 (
                     "is parked",
-                    "Resume it on that controller's page, or run 'holdfast engine resume \(problem.worker) --controller \(id)'."
+                    "Resume it on that controller's page, or run 'holdfast engine resume \(problem.worker.quotedForShell) --controller \(id)'."
                 )
             case .ready:
                 // The worker has failed repeatedly, but was running again when the report was made. The report can be

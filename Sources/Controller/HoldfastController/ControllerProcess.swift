@@ -57,7 +57,8 @@ private struct ControllerProcess: Supervised {
             )?.lastError
             let worker = address == nil ? "apiserver" : "raft"
             return AgentHealth(
-                notReady: problem.map { "waiting: \($0)" } ?? "\(worker) is not running: see 'holdfast logs \(worker)'"
+                notReady: problem.map { "waiting: \($0)" }
+                    ?? "\(worker) is not running: see 'holdfast logs \(worker.quotedForShell)'"
             )
         }
         let role =

@@ -252,7 +252,7 @@ struct NewClusterOptions: ParsableArguments {
             Terminal.printError("\(error)")
             throw ExitCode(1)
         }
-        print("export HOLDFAST_CONFIG=\(bootstrap.clientFile)")
+        print("export HOLDFAST_CONFIG=\(bootstrap.clientFile.quotedForShell)")
     }
 }
 

@@ -4,6 +4,7 @@ import Glibc
 import HoldfastClusterIdentity
 import HoldfastCommandLineSupport
 import HoldfastController
+import HoldfastUtilities
 
 struct SecretCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -39,7 +40,7 @@ struct SecretCommand: ParsableCommand {
             if try !bootstrap.writeSecret() {
                 Terminal.printError("unchanged: \(self.directory) already contains the secret")
             }
-            print("export HOLDFAST_CONFIG=\(bootstrap.clientFile)")
+            print("export HOLDFAST_CONFIG=\(bootstrap.clientFile.quotedForShell)")
         }
     }
 

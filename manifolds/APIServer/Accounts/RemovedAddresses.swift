@@ -4,6 +4,7 @@ import HoldfastClusterIdentity
 import HoldfastLeases
 import HoldfastRPC
 import HoldfastResources
+import HoldfastUtilities
 
 // The cluster records the address of each removed controller, to keep that controller from joining again when its data
 // is deleted.
@@ -42,7 +43,9 @@ extension APIServices {
         let address = request.controller.address
         guard table.accounts[recordName(of: address)] != nil else { return }
         guard request.replacedID != nil else {
-            throw .refused("an administrator has removed it: stop it, or run 'holdfast cluster allow \(address)'")
+            throw .refused(
+                "an administrator has removed it: stop it, or run 'holdfast cluster allow \(address.quotedForShell)'"
+            )
         }
         let deletion = LeaseCommand.changeAccount(recordName(of: address), to: nil, version: table.version)
         guard case .applied(.accountChanged, _) = await self.apply(deletion) else {
