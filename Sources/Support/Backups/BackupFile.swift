@@ -96,7 +96,7 @@ extension BackupFile {
             throw BackupError("\(path) is not a regular file: choose another")
         }
         guard status.st_size > 0 else { return nil }
-        guard let file = try? Data(contentsOf: URL(filePath: path), options: .alwaysMapped) else {
+        guard let url = Self.target(of: path), let file = try? Data(contentsOf: url, options: .alwaysMapped) else {
             throw BackupError("\(path) exists and cannot be read: check its permissions, or choose another file")
         }
         guard let header = Self.firstLine(of: file)?.header else {
@@ -115,22 +115,31 @@ extension BackupFile {
                 "\(path) contains \(reason), so it was not replaced: choose another file, or move it away"
             )
         }
-        // `existingHeader` has thrown for a loop of links. The last link's target may not exist yet.
-        var target = URL(filePath: path)
-        while let link = try? FileManager.default.destinationOfSymbolicLink(atPath: target.path) {
-            target = URL(filePath: link.hasPrefix("/") ? link : "\(target.deletingLastPathComponent().path)/\(link)")
-        }
+        let failure = BackupError("cannot write \(path): check its directory, the free space and the permissions")
+        guard let target = Self.target(of: path) else { throw failure }
         umask(0o077)
         // An atomic write synchronizes the new file before it renames it.
-        do { try self.encoded().write(to: target, options: .atomic) } catch {
-            throw BackupError("cannot write \(target.path): check its directory, the free space and the permissions")
-        }
+        do { try self.encoded().write(to: target, options: .atomic) } catch { throw failure }
         chmod(target.path, 0o600)
         let directory = open(target.deletingLastPathComponent().path, O_RDONLY | O_CLOEXEC)
         defer { close(directory) }
         guard fsync(directory) == 0 else {
             throw BackupError("cannot write \(path) to the disk: \(String(cString: strerror(errno)))")
         }
+    }
+
+    /// Returns the file that the kernel would open or create for `path`, which must not be a loop of links. A URL of
+    /// `path` itself could name another file, because it expands `~`, and removes `..` without regard to links.
+    private static func target(of path: String) -> URL? {
+        let name = path.lastIndex(of: "/").map(path.index(after:)) ?? path.startIndex
+        guard let resolved = realpath(path[..<name] + ".", nil) else { return nil }
+        defer { free(resolved) }
+        let directory = String(cString: resolved)
+        let file = "\(directory)/\(path[name...])"
+        guard let link = try? FileManager.default.destinationOfSymbolicLink(atPath: file) else {
+            return URL(filePath: file)
+        }
+        return Self.target(of: link.hasPrefix("/") ? link : "\(directory)/\(link)")
     }
 }
 

@@ -98,4 +98,18 @@ import Testing
             #expect(try FileManager.default.destinationOfSymbolicLink(atPath: "\(folder)/\(name)") == target)
         }
     }
+
+    @Test("a path with .. after a link names the same file for the check and for the write")
+    func parentOfLink() throws {
+        let folder = NSTemporaryDirectory() + "holdfast-\(UUID())"
+        try FileManager.default.createDirectory(atPath: "\(folder)/real/deep", withIntermediateDirectories: true)
+        defer { try? FileManager.default.removeItem(atPath: folder) }
+        symlink("real/deep", "\(folder)/current")
+        try self.backup.save(to: "\(folder)/file") { _ in nil }
+        let other = BackupFile(header: Self.header("b", time: 1), snapshot: Data("other".utf8))
+        try other.save(to: "\(folder)/current/../file") { _ in "another backup" }
+        #expect(try BackupFile.existingHeader(at: "\(folder)/file") == self.backup.header)
+        #expect(try BackupFile.existingHeader(at: "\(folder)/real/file") == other.header)
+        #expect(try BackupFile.existingHeader(at: "\(folder)/current/../file") == other.header)
+    }
 }
