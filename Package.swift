@@ -323,7 +323,8 @@ let package = Package(
         library(
             "Sources/Controller/PeerLink",
             [
-                "HoldfastFormats", "HoldfastClusterIdentity", "HoldfastJSON", "HoldfastRPC", logging, nioCore, nioHTTP1,
+                "HoldfastFormats", "HoldfastClusterIdentity", "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer",
+                logging, nioCore, nioHTTP1,
                 nioPosix, nioSSL,
             ]
         ),

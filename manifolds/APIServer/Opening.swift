@@ -33,7 +33,7 @@ extension FacadeCall {
                 }
                 return await group.reduce(into: [String: PredecessorState]()) { $0[$1.0] = $1.1 }
             }
-            if let reason = request.objection(states, namesMembers: oldClusters.first?.isEmpty == false) {
+            if let reason = request.objection(states, members: oldClusters.map { $0.map(\.address) }) {
                 throw .refused(reason)
             }
         }
@@ -57,16 +57,22 @@ extension Opening {
     ///
     /// - Parameters:
     ///   - states: the state of the old controller at each address that the restored cluster does not use.
-    ///   - namesMembers: whether the backup names the members of its cluster.
-    func objection(_ states: [String: PredecessorState], namesMembers: Bool) -> String? {
+    ///   - members: the addresses of the members of each old cluster, beginning with the backup's own.
+    func objection(_ states: [String: PredecessorState], members: [[String]]) -> String? {
         func addresses(_ state: PredecessorState) -> String? {
             let all = states.filter { $0.value == state }.keys.sorted()
             return all.isEmpty ? nil : all.joined(separator: ", ")
         }
         guard self.force != true else { return nil }
+        let remedy = "keep using it, and stop the restored one. To end the old cluster for good instead, add --force"
         if let serving = addresses(.hasLeader) {
-            return "the old cluster still has a leader (asked \(serving)): keep using it, and stop the restored one. "
-                + "To end the old cluster for good instead, add --force"
+            return "the old cluster still has a leader (asked \(serving)): \(remedy)"
+        }
+        for cluster in members {
+            let running = cluster.filter { states[$0] == .hasNoLeader }
+            guard running.count > cluster.count / 2 else { continue }
+            return "a majority of the old cluster still runs (\(running.joined(separator: ", "))), and may elect a "
+                + "leader: \(remedy)"
         }
         if let unknown = addresses(.isUnknown) {
             return "a controller of another authority or an older release runs at \(unknown), and this cluster cannot "
@@ -74,7 +80,7 @@ extension Opening {
         }
         guard self.confirmed != true else { return nil }
         let advice = "Holders that can reach only the old controllers may keep their leases. To continue, add --yes"
-        guard namesMembers else {
+        guard members.first?.isEmpty == false else {
             return
                 "the backup names no controllers. If this cluster has the old one's secret, it will end for good the "
                 + "old controllers that dial one of its addresses. Keep all others from starting. \(advice)"
@@ -111,8 +117,4 @@ extension APIServices {
                 .map { HTTPResponse(reporting: $0 == true ? .hasEnded : .hasNoLeader) }
         }
     }
-}
-
-extension HTTPResponse {
-    fileprivate init(reporting state: PredecessorState) { self.init(state.status ?? .internalServerError, "\(state)") }
 }

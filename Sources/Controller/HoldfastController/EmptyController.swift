@@ -5,6 +5,7 @@ import Glibc
 import HoldfastAPIServerManifold
 import HoldfastClusterIdentity
 import HoldfastJSON
+import HoldfastPeerLink
 import HoldfastRPC
 import HoldfastRPCServer
 import HoldfastSettings
@@ -234,6 +235,7 @@ struct EmptyController: Sendable {
         ) { request in
             switch request.path {
             case Enrolment.path: handler.route(request, as: self.identity)
+            case Succession.path: .respond(HTTPResponse(reporting: .hasNoData))
             case "/live": .respond(HTTPResponse(.ok, "alive"))
             default:
                 .respond(

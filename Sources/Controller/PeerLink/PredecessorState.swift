@@ -1,15 +1,17 @@
 import HoldfastClusterIdentity
 import HoldfastRPC
+package import HoldfastRPCServer
 import HoldfastUtilities
 import NIOCore
-package import NIOHTTP1
+import NIOHTTP1
 import NIOPosix
 
 /// What a restored cluster finds when it calls a member of its backup's cluster; see `Succession`.
 package enum PredecessorState: Sendable, Hashable, CaseIterable {
     case hasLeader
-    /// Also the state of a controller without data.
+    /// Also the state of a controller that is too busy to answer, or is stopping.
     case hasNoLeader
+    case hasNoData
     case hasEnded
     /// A controller of the caller's own cluster has answered.
     case isOwn
@@ -18,15 +20,20 @@ package enum PredecessorState: Sendable, Hashable, CaseIterable {
     case isSilent
 
     /// The HTTP status with which a controller reports this state.
-    package var status: HTTPResponseStatus? {
+    fileprivate var status: HTTPResponseStatus? {
         switch self {
         case .hasLeader: .conflict
         case .hasNoLeader: .serviceUnavailable
+        case .hasNoData: .failedDependency
         case .hasEnded: .gone
         case .isOwn: .misdirectedRequest
         case .isUnknown, .isSilent: nil
         }
     }
+}
+
+extension HTTPResponse {
+    package init(reporting state: PredecessorState) { self.init(state.status ?? .internalServerError, "\(state)") }
 }
 
 extension ControllerIdentity {
