@@ -75,6 +75,15 @@ import Testing
         #expect(try self.grant(&first, at: date) < self.grant(&second, at: date))
     }
 
+    @Test("a later restore of a backup stays above an earlier one, even after the calendar has overtaken its offset")
+    func overtakenOffset() throws {
+        let original = LeaseState(Founding(date: Self.start + Self.day, salt: 0))
+        var first = self.restore(original, of: Self.start, at: Self.start + Self.second)
+        var second = self.restore(original, of: Self.start, at: Self.start + 2 * Self.day)
+        let date = Self.start + 3 * Self.day
+        #expect(try self.grant(&first, at: date) < self.grant(&second, at: date))
+    }
+
     @Test("whatever a clock says, tokens remain available below 2^53", arguments: [0, UInt64.max])
     func limit(date: UInt64) throws {
         var state = LeaseState(Founding(date: date, salt: 0))

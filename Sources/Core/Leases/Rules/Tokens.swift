@@ -54,10 +54,10 @@ extension LeaseState {
     init(_ founding: Founding, after backup: borrowing LeaseState, backupDate: UInt64) {
         var offset = founding.usualOffset
         let oldOffset = max(backup.tokenOffset, backup.lastToken.rawValue.distance(above: backupDate + 1_000_000))
-        if oldOffset >= offset {
+        if oldOffset >= min(offset, Founding(date: backupDate + 1_000_000, salt: 0).usualOffset) {
             // The old tokens are ahead because of a wrong clock or of `tokensAbove`. The margin covers four months of
             // 100,000 grants a second. The last summand puts a second restore of this backup above the first.
-            offset = oldOffset + 1 << 40 + founding.date.distance(above: backupDate)
+            offset = max(offset, oldOffset + 1 << 40 + founding.date.distance(above: backupDate))
         }
         self.init(founding, tokenOffset: offset)
         self.lastToken = max(self.lastToken, backup.lastToken)
