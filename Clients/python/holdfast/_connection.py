@@ -325,7 +325,8 @@ def _allow_for_other_attempt(result: JSON) -> JSON:
     """Turns a rejection into an unknown outcome, unless its reason shows that it comes from the Raft log."""
     if "error" in result or result.get("reason") == "invalid":
         return {"outcome": "unknown", "message": result.get("error", result)["message"]}
-    if result.get("outcome") in ("never", "refused") and result.get("reason") not in ("not-held", "revoking"):
+    is_from_log = result.get("reason") in ("not-held", "revoking", "closed")
+    if result.get("outcome") in ("never", "refused") and not is_from_log:
         return result | {"outcome": "unknown"}
     return result
 

@@ -204,8 +204,8 @@ extension LeaseResult {
     mutating func allowForOtherAttempt() {
         // These reasons are final, because the cluster returns them only when it has processed the operation from the
         // log.
-        let isFromLog = ["not-held", "no-session", "revoking"].contains(self.reason)
-        if self.outcome == .refused || self.outcome == .never && !isFromLog { self.outcome = .unknown }
+        let isFromLog = ["not-held", "no-session", "revoking", "closed"].contains(self.reason)
+        if (self.outcome == .refused || self.outcome == .never) && !isFromLog { self.outcome = .unknown }
     }
 }
 

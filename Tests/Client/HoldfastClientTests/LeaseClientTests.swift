@@ -93,6 +93,21 @@ struct LeaseClientTests {
         await controller.stop()
     }
 
+    @Test("the refusal of a closed cluster is final, even after an attempt with an unknown outcome")
+    func closed() async throws {
+        let results = Locked<[JSONValue]>([
+            ["outcome": "refused", "reason": "closed"], ["outcome": "unknown", "reason": "try-again"],
+        ])
+        let controller = try await FakeController.start { _, _ in
+            .success(["results": [results.withLock { $0.popLast() } ?? ["outcome": "applied"]]])
+        }
+        let client = try self.client([controller.address])
+        let result = try await client.claim("db", holder: "a", for: .seconds(30), timeout: .long)
+        #expect(result.outcome == .refused && result.reason == "closed")
+        await client.close()
+        await controller.stop()
+    }
+
     @Test("guarantee 3: all attempts of an operation have the same time limit, at every controller")
     func notAfter() async throws {
         let attempts = Locked(0)
