@@ -59,8 +59,9 @@ import Testing
             for n in 1 2 3; do mv $n volume-$n; done
             restart 1 2 3
             for n in 1 2 3; do await "grep 'no cluster answers[.] ' $n.log"; done
-            for n in 1 2 3; do rm -r $n; ln -s volume-$n $n; done
+            for n in 1 2 3; do mv $n hidden-$n; ln -s volume-$n $n; done
             await 'holdfast status'
+            await 'grep ":$(stat -c %i volume-1/agent.lock) " /proc/locks'
             fails 3 holdfast lease claim db --holder b
             """
         )

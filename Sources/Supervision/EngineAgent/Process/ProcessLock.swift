@@ -19,8 +19,8 @@ package enum ProcessLock {
         do { try await Self.acquire("\(directory)/agent.lock", for: directory) } catch is ConfigurationError {}
     }
 
-    /// Locks the file at `path`, and creates the file again if it was deleted. Waits briefly for the lock, because a
-    /// killed process takes time to end.
+    /// Locks the file at `path`, also if it was deleted or hidden by a mount since the last call. Waits briefly for
+    /// the lock, because a killed process takes time to end.
     package static func acquire(_ path: String, for resource: String, remedy: String? = nil) async throws {
         for _ in 0..<20 where try Self.otherOwner(of: path) != nil {
             try await EngineClock.real.sleep(for: .milliseconds(50))
@@ -36,8 +36,10 @@ package enum ProcessLock {
     /// Tries to take the lock. Returns the id of the process that holds it, or nil if this process now holds it.
     private static func otherOwner(of path: String) throws -> pid_t? {
         try Self.descriptors.withLock { descriptors in
-            var status = stat()
-            if let old = descriptors[path], fstat(old, &status) == 0, status.st_nlink == 0 {
+            var (opened, named) = (stat(), stat())
+            if let old = descriptors[path], fstat(old, &opened) == 0,
+                stat(path, &named) != 0 || (opened.st_dev, opened.st_ino) != (named.st_dev, named.st_ino)
+            {
                 close(old)
                 descriptors[path] = nil
             }
