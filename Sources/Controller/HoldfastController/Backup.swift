@@ -17,7 +17,7 @@ package struct Backup: Sendable {
     package init(path: String) throws { try self.init(Self.map(path), name: path) }
 
     static func map(_ path: String) throws(ConfigurationError) -> Data {
-        guard let file = try? Data(contentsOf: URL(filePath: path), options: .alwaysMapped) else {
+        guard let file = BackupFile.map(path) else {
             throw ConfigurationError("\(path) cannot be read: check the path, and let user \(geteuid()) read the file")
         }
         return file

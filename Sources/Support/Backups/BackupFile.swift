@@ -81,7 +81,7 @@ package struct BackupFile: Sendable {
     }
 }
 
-// MARK: Writing
+// MARK: Files
 
 extension BackupFile {
     /// Returns the header of the backup at `path`, or nil if there is nothing to lose. Throws for any other file.
@@ -96,7 +96,7 @@ extension BackupFile {
             throw BackupError("\(path) is not a regular file: choose another")
         }
         guard status.st_size > 0 else { return nil }
-        guard let url = Self.target(of: path), let file = try? Data(contentsOf: url, options: .alwaysMapped) else {
+        guard let file = Self.map(path) else {
             throw BackupError("\(path) exists and cannot be read: check its permissions, or choose another file")
         }
         guard let header = Self.firstLine(of: file)?.header else {
@@ -128,13 +128,22 @@ extension BackupFile {
         }
     }
 
-    /// Returns the file that the kernel would open or create for `path`, which must not be a loop of links. A URL of
-    /// `path` itself could name another file, because it expands `~`, and removes `..` without regard to links.
+    /// Returns the contents of a file, or nil if it cannot be read.
+    package static func map(_ path: String) -> Data? {
+        Self.resolve(path).flatMap { try? Data(contentsOf: URL(filePath: $0), options: .alwaysMapped) }
+    }
+
+    /// Resolves a path as the kernel does. A URL would expand `~`, and remove `..` without regard to links.
+    private static func resolve(_ path: String) -> String? {
+        guard let resolved = realpath(path, nil) else { return nil }
+        defer { free(resolved) }
+        return String(cString: resolved)
+    }
+
+    /// Returns the file that `path` names, which may not exist yet. `existingHeader` has thrown for a loop of links.
     private static func target(of path: String) -> URL? {
         let name = path.lastIndex(of: "/").map(path.index(after:)) ?? path.startIndex
-        guard let resolved = realpath(path[..<name] + ".", nil) else { return nil }
-        defer { free(resolved) }
-        let directory = String(cString: resolved)
+        guard let directory = Self.resolve(path[..<name] + ".") else { return nil }
         let file = "\(directory)/\(path[name...])"
         guard let link = try? FileManager.default.destinationOfSymbolicLink(atPath: file) else {
             return URL(filePath: file)
