@@ -220,7 +220,7 @@ extension JournalEntry {
     }
 }
 
-let missingLibraryRemedy =
+private let missingLibraryRemedy =
     "install libsystemd, which is in Debian's package libsystemd0. The static programs of the image cannot load it, so use a package or the archive"
 
 /// Returns the result of a call to libsystemd, or throws if it is negative.

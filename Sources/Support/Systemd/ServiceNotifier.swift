@@ -1,9 +1,8 @@
 import Glibc
-internal import HoldfastCSystemd
 import Synchronization
 
-/// Reports the state of this process to systemd with `sd_notify(3)`. Does nothing if the environment variable
-/// `NOTIFY_SOCKET` is not set. systemd sets this variable for services of type `notify`.
+/// Reports the state of this process to systemd, as `sd_notify(3)` describes. Does nothing if the environment
+/// variable `NOTIFY_SOCKET` is not set. systemd sets this variable for services of type `notify`.
 ///
 /// ```swift
 /// ServiceNotifier().notify(.ready, .status("listening"))
@@ -60,12 +59,6 @@ public struct ServiceNotifier: Sendable {
     /// Whether this process has reported `ready`, but not `stopping`.
     private static let isRunning = Atomic(false)
 
-    /// Whether libsystemd can be loaded.
-    package static var isAvailable: Bool { holdfast_sd_watchdog_enabled(0, nil) != -ELIBACC }
-
-    /// The warning for a process that has a `NOTIFY_SOCKET`, but cannot load libsystemd.
-    package static let unavailableWarning = "cannot send messages to NOTIFY_SOCKET: \(missingLibraryRemedy)"
-
     /// Creates a notifier for the socket in the environment variable `NOTIFY_SOCKET`.
     public init() {}
 
@@ -74,11 +67,11 @@ public struct ServiceNotifier: Sendable {
     public func notify(_ states: State...) -> Bool {
         if states.contains(.ready) { Self.isRunning.store(true, ordering: .sequentiallyConsistent) }
         if states.contains(.stopping) { Self.isRunning.store(false, ordering: .sequentiallyConsistent) }
-        return holdfast_sd_notify(0, states.map(\.assignment).joined(separator: "\n")) > 0
+        return NotifyProtocol.send(states.map(\.assignment).joined(separator: "\n"))
     }
 
     /// Passes on to systemd, unchanged, an `sd_notify` message that another process has sent to this one.
-    package func forward(_ message: String) { holdfast_sd_notify(0, message) }
+    package func forward(_ message: String) { NotifyProtocol.send(message) }
 
     /// Blocks until systemd has processed all earlier messages, but at most for five seconds. Returns whether systemd
     /// has processed them.
@@ -89,7 +82,7 @@ public struct ServiceNotifier: Sendable {
     /// This method sends `BARRIER=1` in a separate message, because systemd ignores `READY=1` in a message that
     /// contains `BARRIER=1`.
     @discardableResult
-    public func flush() -> Bool { holdfast_sd_notify_barrier(0, 5_000_000) > 0 }
+    public func flush() -> Bool { NotifyProtocol.waitForBarrier(milliseconds: 5_000) }
 
     /// Gives systemd a copy of a descriptor, which the next process of this service finds in `PassedDescriptor.all`.
     ///
@@ -98,7 +91,7 @@ public struct ServiceNotifier: Sendable {
     /// - Throws: `SystemdError` unless the name has 1 to 255 printable ASCII characters and no colon.
     @discardableResult
     public func store(_ descriptor: Int32, as name: String) throws(SystemdError) -> Bool {
-        try self.send("FDSTORE=1", name: name, descriptors: [descriptor])
+        try self.send("FDSTORE=1", name: name, descriptor: descriptor)
     }
 
     /// Makes systemd close the stored descriptors with this name. Returns whether the message was sent.
@@ -106,22 +99,16 @@ public struct ServiceNotifier: Sendable {
     /// - Throws: `SystemdError` unless the name has 1 to 255 printable ASCII characters and no colon.
     @discardableResult
     public func removeStored(_ name: String) throws(SystemdError) -> Bool {
-        try self.send("FDSTOREREMOVE=1", name: name, descriptors: [])
+        try self.send("FDSTOREREMOVE=1", name: name, descriptor: nil)
     }
 
-    private func send(_ request: String, name: String, descriptors: [Int32]) throws(SystemdError) -> Bool {
+    private func send(_ request: String, name: String, descriptor: Int32?) throws(SystemdError) -> Bool {
         guard (1...255).contains(name.utf8.count), name.utf8.allSatisfy({ (32..<127).contains($0) }),
             !name.contains(":")
         else {
             throw SystemdError("invalid name of a descriptor: use 1 to 255 printable ASCII characters without a colon")
         }
-        return holdfast_sd_pid_notify_with_fds(
-            0,
-            0,
-            "\(request)\nFDNAME=\(name)",
-            descriptors,
-            UInt32(descriptors.count)
-        ) > 0
+        return NotifyProtocol.send("\(request)\nFDNAME=\(name)", descriptor: descriptor)
     }
 
     /// Runs `reload`, and reports its beginning and its end, as a unit with `Type=notify-reload` requires.
@@ -135,17 +122,14 @@ public struct ServiceNotifier: Sendable {
         guard Self.isRunning.load(ordering: .sequentiallyConsistent) else { return try await reload() }
         var now = timespec()
         clock_gettime(CLOCK_MONOTONIC, &now)
-        holdfast_sd_notify(0, "RELOADING=1\nMONOTONIC_USEC=\(now.tv_sec * 1_000_000 + now.tv_nsec / 1_000)")
+        NotifyProtocol.send("RELOADING=1\nMONOTONIC_USEC=\(now.tv_sec * 1_000_000 + now.tv_nsec / 1_000)")
         defer {
-            if Self.isRunning.load(ordering: .sequentiallyConsistent) { holdfast_sd_notify(0, State.ready.assignment) }
+            if Self.isRunning.load(ordering: .sequentiallyConsistent) { NotifyProtocol.send(State.ready.assignment) }
         }
         try await reload()
     }
 
     /// How long systemd waits for `State.watchdog` before it ends the service, or `nil` if the unit has no
     /// `WatchdogSec=`.
-    public var watchdogTimeout: Duration? {
-        var microseconds: UInt64 = 0
-        return holdfast_sd_watchdog_enabled(0, &microseconds) > 0 ? .microseconds(microseconds) : nil
-    }
+    public var watchdogTimeout: Duration? { NotifyProtocol.watchdogTimeout }
 }

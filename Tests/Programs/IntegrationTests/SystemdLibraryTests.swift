@@ -22,13 +22,16 @@ import Testing
     func notifications() async throws {
         try await self.run(
             #"""
-            start TimeoutStopSec=100ms
+            # Like the static program, this process cannot load libsystemd, so it does not find its unit.
+            start TimeoutStopSec=100ms InaccessiblePaths=$(realpath /lib/*/libsystemd.so.0)
+            [ $(send unit)-$(send watchdog)-$(send flush) = none-none-true ]
             long=$(printf %4096s | tr ' ' x)
             send raw READY=1 STATUS=$long
             send raw READY=1 BARRIER=1
             [ $(show ActiveState probe) = activating ]
             send ready $long
             [ $(show ActiveState probe) = active ]
+            [ $(show StatusText probe) = ${long::2000} ]
             send raw RELOADING=1 ERRNO=22
             [ $(show ActiveState probe) = reloading ]
             send reload
@@ -42,6 +45,9 @@ import Testing
             systemd-run --unit later --property WatchdogSec=2 sleep infinity
             await systemctl is-failed -q later
             systemctl is-active probe
+            [ $(send watchdog) = 2 ]
+            start WatchdogSec=600 Environment=WATCHDOG_PID=1
+            [ $(send watchdog) = none ]
             """#
         )
     }

@@ -1,6 +1,5 @@
 import FoundationEssentials
 import Glibc
-import HoldfastCSystemd
 import HoldfastSystemd
 import Logging
 
@@ -32,8 +31,10 @@ while let line = readLine() {
     let argument = String(line.dropFirst(command.count + 1))
     do {
         switch command {
-        case "raw": holdfast_sd_notify(0, argument.replacing(" ", with: "\n"))
+        case "raw": notifier.forward(argument.replacing(" ", with: "\n"))
         case "ready": notifier.notify(.ready, .status(argument))
+        case "flush": output(notifier.flush())
+        case "watchdog": output(notifier.watchdogTimeout.map { "\($0.components.seconds)" } ?? "none")
         case "stopping": notifier.notify(.stopping)
         case "extend": notifier.notify(.extendTimeout(.seconds(600)))
         case "reload": try await notifier.reloading { throw CancellationError() }

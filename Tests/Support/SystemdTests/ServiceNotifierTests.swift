@@ -10,6 +10,14 @@ import Testing
         #expect(ServiceNotifier.State.status(String(repeating: "x", count: 2_001)).assignment.utf8.count == 2_007)
     }
 
+    @Test("the socket's name is an absolute path or an abstract name, and must fit an address")
+    func addresses() {
+        let name = String(repeating: "x", count: 106)
+        let sizes = ["/a", "@a", "/\(name)", "@\(name)x", "/\(name)x", "@\(name)xx", "a", "", "vsock:2:1"]
+            .map { NotifyProtocol.address($0)?.size }
+        #expect(sizes == [5, 4, 110, 110, nil, nil, nil, nil, nil])
+    }
+
     @Test("all states are sent in one message, and a failed reload also ends with READY")
     func delivery() async throws {
         let path = "/tmp/holdfast-notify-\(getpid())-\(UInt64.random(in: 0 ... .max))"

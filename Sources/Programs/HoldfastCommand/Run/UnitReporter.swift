@@ -44,10 +44,6 @@ struct UnitReporter: Sendable {
     /// - Parameter isProbed: whether a probe decides when the command is ready, and enforces `startTime`.
     init?(startTime: Duration?, isProbed: Bool = false) {
         guard getenv("NOTIFY_SOCKET") != nil, Self.isMainProcess != false else { return nil }
-        guard ServiceNotifier.isAvailable else {
-            Notices.print(ServiceNotifier.unavailableWarning)
-            return nil
-        }
         self.startTime = startTime
         self.isProbed = isProbed
         self.awaitsProbe = Locked(isProbed)

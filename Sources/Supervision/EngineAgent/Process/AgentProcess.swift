@@ -90,9 +90,6 @@ package struct AgentProcess: Sendable {
             "starting version \(version)\(path.map { " with \($0)" } ?? "")",
             metadata: ["event": "agent-started"]
         )
-        if getenv("NOTIFY_SOCKET") != nil, !ServiceNotifier.isAvailable {
-            self.logger.warning("\(ServiceNotifier.unavailableWarning)")
-        }
         return settings
     }
 

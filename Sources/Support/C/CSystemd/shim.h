@@ -30,10 +30,6 @@ static inline void *holdfast_find_in_libsystemd(const char *name, void **cache) 
         return function ? function(__VA_ARGS__) : -ELIBACC; \
     }
 
-ON_DEMAND(sd_notify, (int unset, const char *state), unset, state)
-ON_DEMAND(sd_notify_barrier, (int unset, uint64_t timeout), unset, timeout)
-ON_DEMAND(sd_pid_notify_with_fds, (pid_t pid, int unset, const char *state, const int *fds, unsigned count), pid, unset, state, fds, count)
-ON_DEMAND(sd_watchdog_enabled, (int unset, uint64_t *time), unset, time)
 ON_DEMAND(sd_listen_fds_with_names, (int unset, char ***names), unset, names)
 ON_DEMAND(sd_is_socket_inet, (int fd, int family, int type, int listening, uint16_t port), fd, family, type, listening, port)
 ON_DEMAND(sd_pid_get_unit, (pid_t pid, char **unit), pid, unit)
