@@ -18,8 +18,8 @@ final class GuardedProcess: Sendable {
         var heartbeats = 0
         var watchdogTime: Duration?
         var hasTriggeredWatchdog = false
-        /// The end of the additional time that the program has requested with `EXTEND_TIMEOUT_USEC`.
-        var extendedUntil = Uptime.zero
+        /// How often the program has sent `EXTEND_TIMEOUT_USEC`, and the latest end of the times that it has requested.
+        var extensions = (count: 0, end: Uptime.zero)
         /// Whether the guard process is stopping the program because its `Permit`, such as a lease, is about to end.
         var isLate = false
         fileprivate var notifySocket: String?
@@ -39,7 +39,8 @@ final class GuardedProcess: Sendable {
                     case .watchdog: self.heartbeats += 1
                     case .watchdogTime(let time): (self.watchdogTime, self.heartbeats) = (time, self.heartbeats + 1)
                     case .watchdogTrigger: self.hasTriggeredWatchdog = true
-                    case .extendTimeout(let time): self.extendedUntil = now + time
+                    case .extendTimeout(let time):
+                        self.extensions = (self.extensions.count + 1, max(self.extensions.end, now + time))
                     }
                 }
             }

@@ -142,8 +142,8 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
             if state.isLate, !previous.isLate { context.bounce(process.permits.endReason) }
             if let time = state.watchdogTime, time != previous.watchdogTime { context.expectHeartbeats(within: time) }
             if state.heartbeats != previous.heartbeats { context.heartbeat() }
-            if state.extendedUntil != previous.extendedUntil {
-                let time = state.extendedUntil - .sinceBoot()
+            if state.extensions.count != previous.extensions.count {
+                let time = state.extensions.end - .sinceBoot()
                 context.extendTimeLimit(by: context.stop.isRequested ? max(time, self.stopTime) + Self.killTime : time)
             }
             if self.waitsForReady, state.isReady, !previous.isReady { context.ready() }

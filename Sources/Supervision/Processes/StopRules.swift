@@ -111,7 +111,7 @@ package struct StopRules {
             // Once the deadline for stopping has passed, accept new deadlines only if they bring SIGKILL forward. A
             // program that ignores the stop signal must still end.
             if !self.isLate || new.kill < self.deadlines?.kill ?? .zero { self.deadlines = new }
-        case .extend(let time): if self.isStopping { self.extendedUntil = now + time }
+        case .extend(let time): if self.isStopping { self.extendedUntil = max(self.extendedUntil, now + time) }
         case .kill: self.beginKill(.request, now: now)
         }
         if self.isInterrupted, self.firstEndedAt != nil { self.beginStop(within: self.options.timeLimit, now: now) }

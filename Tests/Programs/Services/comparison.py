@@ -18,7 +18,8 @@ class Row:
 
 
 NOTIFY, ORDERLY = {"notify": True}, "child USR1, first TERM, clean"
-MORE_TIME = 'notify("EXTEND_TIMEOUT_USEC=60000000"); time.sleep(7)'
+# The second extension must not shorten the first.
+MORE_TIME = 'notify("EXTEND_TIMEOUT_USEC=60000000"); time.sleep(0.5); notify("EXTEND_TIMEOUT_USEC=1000"); time.sleep(6.5)'
 # A worker that fails its watchdog gets the stop signal, so that it can save its data.
 STOPPED_BY_WATCHDOG = dict.fromkeys([Worker, LeasedPlugin], "child USR1, first TERM, failed")
 TABLE = [

@@ -16,6 +16,7 @@ import Testing
         ([1: .stop, 2: .stop], "1: stop 1, 11: kill"),
         ([1: .stop, 3: .firstEnded(.exited(0))], "1: stop 1, 4: stop 2, 11: kill"),
         ([1: .stop, 9: .extend(.seconds(20))], "1: stop 1, 29: kill"),
+        ([1: .stop, 2: .extend(.seconds(20)), 3: .extend(.seconds(1))], "1: stop 1, 22: kill"),
         ([1: .stop, 2: .extend(.seconds(1))], "1: stop 1, 11: kill"),
         ([1: .extend(.seconds(50)), 2: .stop], "2: stop 1, 12: kill"),
         ([0: Self.deadlines(15, 18), 1: .stop, 9: .extend(.seconds(20))], "1: stop 1, 18: kill"),
