@@ -57,7 +57,8 @@ struct GuardStarter {
         GuardedProgram.run(launch, supervisor: &nowhere)
         _ = FileManager.default.currentDirectoryPath.utf8CString
         _ = try? JSONEncoder().encode([
-            GuardReport.started(0, notifySocket: ""), .notification("\(ServiceMessage.parse("READY=1").count)"),
+            GuardReport.started(0, notifySocket: ""),
+            .notification("\(ServiceMessage.parse("READY=1").count)", isFromFirst: true),
         ])
     }
 

@@ -14,6 +14,8 @@ final class GuardedProcess: Sendable {
     struct State: Sendable {
         var id: pid_t?
         var isReady = false
+        /// Whether the first process has sent `STOPPING=1`.
+        var hasAnnouncedStop = false
         var status: String?
         var heartbeats = 0
         var watchdogTime: Duration?
@@ -31,10 +33,11 @@ final class GuardedProcess: Sendable {
             case .late: self.isLate = true
             case .protected, .survivor: break
             case .ended(let outcome): (self.outcome, self.isLate) = (outcome, outcome.isLate)
-            case .notification(let text):
+            case .notification(let text, let isFromFirst):
                 for message in ServiceMessage.parse(text) {
                     switch message {
                     case .ready: self.isReady = true
+                    case .stopping: if isFromFirst { self.hasAnnouncedStop = true }
                     case .status(let status): self.status = status.isEmpty ? nil : status
                     case .watchdog: self.heartbeats += 1
                     case .watchdogTime(let time): (self.watchdogTime, self.heartbeats) = (time, self.heartbeats + 1)

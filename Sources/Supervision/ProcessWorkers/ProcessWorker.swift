@@ -146,6 +146,10 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
                 let time = state.extensions.end - .sinceBoot()
                 context.extendTimeLimit(by: context.stop.isRequested ? max(time, self.stopTime) + Self.killTime : time)
             }
+            // Under systemd, a program needs no heartbeats after `STOPPING=1`, and gets its stop timeout instead.
+            if state.hasAnnouncedStop, !previous.hasAnnouncedStop, self.hasWatchdog, !context.stop.isRequested {
+                context.extendTimeLimit(by: max(state.extensions.end - .sinceBoot(), self.stopTime))
+            }
             if self.waitsForReady, state.isReady, !previous.isReady { context.ready() }
             if state.hasTriggeredWatchdog, !previous.hasTriggeredWatchdog { context.fail("it sent WATCHDOG=trigger") }
             if self.waitsForReady, !state.isReady {

@@ -21,8 +21,8 @@ package enum GuardReport: Codable, Sendable {
     /// The program's first process has started. If the guard is killed later, the supervisor must remove the file at
     /// `notifySocket`.
     case started(pid_t, notifySocket: String?)
-    /// The text of a message of sd_notify(3).
-    case notification(String)
+    /// The text of a message of sd_notify(3), and whether the program's first process has sent it.
+    case notification(String, isFromFirst: Bool)
     /// The program's lease was not extended in time, so the guard is stopping the program.
     case late
     /// The guard may not send signals to this process, because it runs as another user. Reported only once.

@@ -314,8 +314,9 @@ package struct GuardedProgram {
 
     private mutating func forwardNotification() {
         let firstProcess = self.outcome.termination == nil ? self.firstProcess : nil
-        guard let text = self.notifications?.receive(firstProcess: firstProcess, others: self.processes) else { return }
+        guard let (text, isFromFirst) = self.notifications?.receive(firstProcess: firstProcess, others: self.processes)
+        else { return }
         for case .extendTimeout(let time) in ServiceMessage.parse(text) { self.handle(.extend(time)) }
-        self.supervisor.send(GuardReport.notification(text))
+        self.supervisor.send(GuardReport.notification(text, isFromFirst: isFromFirst))
     }
 }

@@ -30,7 +30,7 @@ package struct Launch: Codable, Sendable {
     /// The variables that systemd has set for the supervisor itself.
     private static let supervisorVariables = [
         "NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "LISTEN_PID", "LISTEN_PIDFDID", "LISTEN_FDS",
-        "LISTEN_FDNAMES", "JOURNAL_STREAM",
+        "LISTEN_FDNAMES", "FDSTORE", "JOURNAL_STREAM",
     ]
     /// The environment variables, set by systemd or at log-in, with paths that only the supervisor's user can access.
     private static let privateVariables = [
@@ -82,7 +82,11 @@ package struct Launch: Codable, Sendable {
     func start(notifySocket: String?, under order: KillOrder?) throws(LaunchError) -> pid_t {
         var user: Account?
         if let isolation = self.isolation { user = try Self.enter(isolation) }
-        if let notifySocket { setenv("NOTIFY_SOCKET", notifySocket, 1) }
+        if let notifySocket {
+            setenv("NOTIFY_SOCKET", notifySocket, 1)
+            // This variable announces that the socket stores descriptors, which the guard's socket does not.
+            unsetenv("FDSTORE")
+        }
         for (name, value) in self.environment { setenv(name, value, 1) }
         // Make sure that the program does not inherit its stop signal as ignored. For example, a shell starts
         // background jobs with SIGINT and SIGQUIT ignored.

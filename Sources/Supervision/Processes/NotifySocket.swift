@@ -3,21 +3,28 @@ import HoldfastCProcess
 
 /// One line of a message of sd_notify(3).
 package enum ServiceMessage: Equatable, Sendable {
-    case ready, watchdog, watchdogTrigger
+    case ready, stopping, watchdog, watchdogTrigger
     case status(String)
     /// The program sets a new timeout for its watchdog. Zero turns the watchdog off.
     case watchdogTime(Duration)
     case extendTimeout(Duration)
 
+    /// Splits a message into lines, as systemd does.
+    package static func lines(of text: String) -> [String] {
+        text.utf8.split { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }
+            .map { String(decoding: $0, as: UTF8.self) }
+    }
+
     /// Returns the lines that Holdfast understands.
     package static func parse(_ text: String) -> [ServiceMessage] {
-        text.split(separator: "\n").compactMap { line in
+        Self.lines(of: text).compactMap { line in
             let key = line.prefix { $0 != "=" }
             let value = line.dropFirst(key.count + 1)
             // Longer times than a year could cause an overflow in timers.
             let time: Duration? = UInt64(value).map { min(.microseconds($0), .seconds(31_536_000)) }
             return switch (key, value) {
             case ("READY", "1"): .ready
+            case ("STOPPING", "1"): .stopping
             case ("WATCHDOG", "1"): .watchdog
             case ("WATCHDOG", "trigger"): .watchdogTrigger
             case ("STATUS", _): .status(String(value))
@@ -75,8 +82,8 @@ package struct NotifySocket {
         rmdir(String(path.dropLast("/notify".count)))
     }
 
-    /// Reads one message. Returns nil if it is too large, or its sender does not belong to the program.
-    func receive(firstProcess: pid_t?, others: some Sequence<Descendant>) -> String? {
+    /// Reads one message. Returns nil if it is too large or a barrier, or if its sender does not belong to the program.
+    func receive(firstProcess: pid_t?, others: some Sequence<Descendant>) -> (text: String, isFromFirst: Bool)? {
         var (bytes, sender) = ([UInt8](repeating: 0, count: Self.largestMessage), holdfast_attachments())
         let count = holdfast_receive_message(self.descriptor, &bytes, Self.largestMessage, &sender)
         // Close any descriptors that came with the message. `systemd-notify` sends one, and waits until the receiver
@@ -84,15 +91,15 @@ package struct NotifySocket {
         for descriptor in [sender.descriptors.0, sender.descriptors.1, sender.descriptors.2] where descriptor >= 0 {
             close(descriptor)
         }
-        guard (1...Self.largestMessage).contains(count), sender.process == firstProcess || Self.isAmong(others, sender)
-        else { return nil }
-        return String(decoding: bytes[..<count].prefix { $0 != 0 }, as: UTF8.self)
+        // When `systemd-notify` runs as root, it sends the id of its parent process instead of its own. If it is the
+        // first process, that parent is this guard.
+        let isFromFirst = sender.process == firstProcess || sender.process == getpid()
+        guard (1...Self.largestMessage).contains(count), isFromFirst || Self.isAmong(others, sender) else { return nil }
+        let text = String(decoding: bytes[..<count].prefix { $0 != 0 }, as: UTF8.self)
+        return ServiceMessage.lines(of: text).contains("BARRIER=1") ? nil : (text, isFromFirst)
     }
 
     private static func isAmong(_ processes: some Sequence<Descendant>, _ sender: holdfast_attachments) -> Bool {
-        // Accept a message that carries this guard's own process id. When `systemd-notify` runs as root, it sends the
-        // id of its parent process instead of its own, and that parent can be the guard.
-        if sender.process == getpid() { return true }
         var users: Set<uid_t?> = [getuid()]
         for process in processes {
             if process.id == sender.process { return true }

@@ -108,6 +108,8 @@ import Testing
                 socklen_t($0.count)
             )
         }
-        #expect(socket.receive(firstProcess: getpid(), others: [Descendant]())?.count == (size == 4_096 ? size : nil))
+        #expect(
+            socket.receive(firstProcess: getpid(), others: [Descendant]())?.text.count == (size == 4_096 ? size : nil)
+        )
     }
 }

@@ -21,9 +21,14 @@ struct UnitReporter: Sendable {
 
     /// The default of systemd's `TimeoutStartSec=`.
     private static let defaultStartTime = Duration.seconds(90)
-    /// The keys of systemd notifications that are not forwarded from the command to systemd. `lease run` must stay the
-    /// unit's main process, and it does not forward file descriptors.
-    private static let droppedKeys = ["MAINPID", "BARRIER", "FD", "NOTIFYACCESS"]
+    /// The keys of the notifications that are forwarded from any process of the command. `MAINPID` and `NOTIFYACCESS`
+    /// are missing, because `lease run` must stay the main process. So is `FDSTORE`, because a stored socket or lock
+    /// would outlive the lease.
+    private static let commonKeys: Set = [
+        "READY", "RELOADING", "MONOTONIC_USEC", "STATUS", "ERRNO", "BUSERROR", "VARLINKERROR", "EXIT_STATUS",
+        "EXTEND_TIMEOUT_USEC", "RESTART_RESET",
+    ]
+    private static let watchdogKeys: Set = ["WATCHDOG", "WATCHDOG_USEC"]
 
     /// Whether this process is the main process of a systemd unit. Nil if that is not known.
     static let isMainProcess = ProcessInfo.processInfo.environment["SYSTEMD_EXEC_PID"].map {
@@ -74,7 +79,7 @@ struct UnitReporter: Sendable {
 
     func probeSucceeded() {
         self.awaitsProbe.withLock { $0 = false }
-        self.handle(.notification("READY=1"))
+        self.handle(.notification("READY=1", isFromFirst: true))
     }
 
     func handle(_ report: GuardReport) {
@@ -87,19 +92,35 @@ struct UnitReporter: Sendable {
             self.notifier.notify(.watchdog, .status("giving up the lease"))
         case .protected: break
         case .survivor: self.notifier.notify(.status(report.warning(lease: nil) ?? ""))
-        case .notification(let text):
-            for message in ServiceMessage.parse(text) { self.handle(message) }
-            let dropped = Self.droppedKeys + (self.awaitsProbe.withLock { $0 } ? ["READY"] : [])
-            let lines = text.split(separator: "\n").filter { line in !dropped.contains { line.hasPrefix($0) } }
-            if !lines.isEmpty { self.notifier.forward(lines.joined(separator: "\n")) }
+        case .notification(let text, let isFromFirst):
+            let keys = self.forwardedKeys(isFromFirst: isFromFirst)
+            let lines = ServiceMessage.lines(of: text).filter { keys.contains(String($0.prefix { $0 != "=" })) }
+            if ServiceMessage.parse(text).contains(where: { $0 == .ready || $0 == .watchdog }) { self.endStart() }
+            let forwarded = lines.joined(separator: "\n")
+            for message in ServiceMessage.parse(forwarded) { self.handle(message) }
+            if !lines.isEmpty { self.notifier.forward(forwarded) }
         }
+    }
+
+    /// systemd takes each forwarded message for one of the main process. A child, such as a server that a job starts
+    /// and stops, must not make systemd end the whole unit. But the unit's watchdog may be meant for a server that a
+    /// shell has started.
+    private func forwardedKeys(isFromFirst: Bool) -> Set<String> {
+        var keys = Self.commonKeys
+        if isFromFirst { keys.insert("STOPPING") }
+        if isFromFirst || self.notifier.watchdogTimeout != nil { keys.formUnion(Self.watchdogKeys) }
+        if self.awaitsProbe.withLock({ $0 }) { keys.remove("READY") }
+        return keys
+    }
+
+    private func endStart() {
+        guard case .starting = self.phase.withLock({ $0 }) else { return }
+        self.phase.withLock { $0 = .running }
+        self.notifier.notify(.watchdog)
     }
 
     private func handle(_ message: ServiceMessage) {
         switch (message, self.phase.withLock { $0 }) {
-        case (.ready, .starting), (.watchdog, .starting):
-            self.phase.withLock { $0 = .running }
-            self.notifier.notify(.watchdog)
         case (.extendTimeout(let time), .starting(let limit)):
             self.phase.withLock { $0 = .starting(until: max(limit, .sinceBoot() + time)) }
         case (.watchdogTime(let time), _):
