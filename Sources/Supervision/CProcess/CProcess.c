@@ -134,8 +134,11 @@ static bool become(const holdfast_credentials *user) {
     return result == 0 && setgid(user->group) == 0 && setuid(user->user) == 0;
 }
 
-/* The variable that addresses activated sockets to a process; see sd_listen_fds(3). The child fills in its own id. */
-static char listen_variable[32] = "LISTEN_PID=";
+/* The variables that address activated sockets and the watchdog to a process; see sd_listen_fds(3) and sd_watchdog_enabled(3). The child
+   appends its own id. */
+static char listen_variable[32] = "LISTEN_PID=", watchdog_variable[32] = "WATCHDOG_PID=";
+
+void holdfast_pass_watchdog_on(void) { putenv(watchdog_variable); }
 
 /* Puts that variable into the environment if the sockets are addressed to the caller's parent. */
 static void pass_sockets_on(void) {
@@ -145,8 +148,8 @@ static void pass_sockets_on(void) {
     unsetenv("LISTEN_PIDFDID");
 }
 
-static void fill_in_listen_variable(void) {
-    char *end = listen_variable + strlen("LISTEN_PID=");
+static void append_own_id(char *variable) {
+    char *end = variable + strlen(variable);
     for (pid_t rest = getpid(); rest > 0; rest /= 10) end++;
     for (pid_t rest = getpid(); rest > 0; rest /= 10) *--end = '0' + rest % 10;
 }
@@ -164,7 +167,8 @@ static void execute(char *const arguments[], const holdfast_credentials *user, p
     sigset_t none;
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
-    fill_in_listen_variable();
+    append_own_id(listen_variable);
+    append_own_id(watchdog_variable);
     errno = user_error;
     if (!user_error) execvp(arguments[0], arguments);
     if (returns_error && write(ready[0], &errno, sizeof errno) > 0) _exit(126);

@@ -88,6 +88,11 @@ package struct Launch: Codable, Sendable {
             unsetenv("FDSTORE")
         }
         for (name, value) in self.environment { setenv(name, value, 1) }
+        if notifySocket != nil, getenv("WATCHDOG_USEC") != nil, getenv("WATCHDOG_PID") == nil,
+            WatchdogOwner.isFirstProcess(of: self.arguments.map { String(decoding: $0, as: UTF8.self) })
+        {
+            holdfast_pass_watchdog_on()
+        }
         // Make sure that the program does not inherit its stop signal as ignored. For example, a shell starts
         // background jobs with SIGINT and SIGQUIT ignored.
         signal(self.stopping.signal, SIG_DFL)

@@ -51,7 +51,7 @@ struct CommandGuard {
     /// Returns when the last process of the command has ended.
     private mutating func run(_ socket: inout MessageSocket) {
         // If `WATCHDOG_PID` restricts systemd's watchdog to `lease run`, remove the variable, so that the command can
-        // use the watchdog.
+        // use the watchdog. `Launch` sets it again if the first process is the server.
         if getenv("WATCHDOG_PID").map({ atoi($0) }) == getppid() { unsetenv("WATCHDOG_PID") }
         GuardedProgram.run(self.job.launch, supervisor: &socket) { program in
             if let processes = program.searchResult { self.check(processes, of: program) }

@@ -70,6 +70,9 @@ typedef struct {
  */
 int holdfast_start_command(char *const arguments[], bool shares_group, const holdfast_credentials *user, holdfast_trigger trigger, int *error);
 
+/* Makes holdfast_start_command give the child its own id in WATCHDOG_PID. */
+void holdfast_pass_watchdog_on(void);
+
 /* Calls pidfd_open. Returns a descriptor, or -1 and errno. */
 int holdfast_open_process(int process);
 
