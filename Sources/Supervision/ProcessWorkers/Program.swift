@@ -60,8 +60,8 @@ public struct Program: Sendable {
     /// without the capability `CAP_KILL` forbids that by default, because it could not kill a process of another user.
     public var allowsNewPrivileges = false
     /// The maximum average number of output lines that are logged per second, from 1 to 10,000. A burst may have 50
-    /// times as many lines. Nil means 100 for the journal and other log handlers, and no limit if the agent logs to its
-    /// standard streams.
+    /// times as many lines. Nil means 2,000 for the journal and other log handlers, but 100 in a unit of
+    /// `systemctl --user`, and no limit if the agent logs to its standard streams.
     public var logLinesPerSecond: Int?
     /// Whether an agent without a journal writes the program's lines unchanged, for example because they are JSON.
     public var hasRawOutput: Bool

@@ -1,5 +1,6 @@
 import DependencyEngine
 import DequeModule
+import Glibc
 import HoldfastExternalPrograms
 import HoldfastUtilities
 import Logging
@@ -63,6 +64,9 @@ struct ProgramLog: Sendable {
     /// The default of journald's `LineMax=`, in bytes.
     private static let longestLine = 48 << 10
     private static let longestConsoleLine = 1 << 20
+    /// The default limit in lines per second. journald accepts up to 2,000 from a plain service. A user's unit, which
+    /// has `MANAGERPID`, cannot lift journald's limit, so its programs must leave room for the agent's events.
+    private static let defaultRate = getenv("MANAGERPID") == nil ? 2_000 : 100
 
     /// The console that shows lines without a final line feed, such as progress bars. It is used even if complete lines
     /// go to the journal.
@@ -84,7 +88,7 @@ struct ProgramLog: Sendable {
         self.level = level
         self.isRaw = isRaw
         self.hasLimit = linesPerSecond != nil
-        self.state = Locked((OutputLimiter(linesPerSecond: linesPerSecond ?? 100), nil))
+        self.state = Locked((OutputLimiter(linesPerSecond: linesPerSecond ?? Self.defaultRate), nil))
     }
 
     var lastLine: String? { self.state.withLock { $0.lastLine } }

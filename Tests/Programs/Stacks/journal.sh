@@ -8,6 +8,11 @@ mkfifo /lines; exec 3<>/lines; echo "no servers" >&3
 holdfast-agent reload
 await "holdfast-agent logs | grep 'resolver: no servers'"
 logged '^{"a": 1}$' -t json
+program burst 'seq 20000; exec sleep 999'
+holdfast-agent reload
+logged ^20000$ -t burst
+[ $(journalctl -q -t burst | wc -l) = 20000 ]
+rm /etc/holdfast-agent/burst.*
 program question 'printf "Continue? "; exec sleep 999'
 holdfast-agent reload
 await "holdfast-agent logs question | grep 'question: Continue?'"

@@ -13,7 +13,7 @@ await 'holdfast-agent logs | grep "error: ended by SIGABRT"'
 systemctl stop holdfast-agent
 
 useradd --create-home --uid 4321 ada
-program web 'echo "user unit of $(id -un)"; exec sleep 999'
+program web 'seq 6000; echo "user unit of $(id -un)"; exec sleep 999'
 holdfast-agent unit --user-unit | install -D -m 644 /dev/stdin /etc/systemd/user/mine.service
 install -d -o ada /run/ada
 override user@4321 PAMName= Environment=XDG_RUNTIME_DIR=/run/ada
@@ -21,4 +21,5 @@ override user-runtime-dir@4321 ExecStart= ExecStart=true
 systemctl start user@4321
 for verb in start reload; do XDG_RUNTIME_DIR=/run/ada setpriv --reuid ada systemctl --user $verb mine; done
 await 'holdfast-agent logs --unit mine | grep "web: user unit of ada"'
+logged 'exceeds its log lines per second' _UID=4321
 await 'holdfast-agent logs --unit mine | grep "mine(user 4321).systemd.*Started"'
