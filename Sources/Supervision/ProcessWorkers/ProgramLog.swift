@@ -133,7 +133,9 @@ struct ProgramLog: Sendable {
 
     private func waitForReader(of stream: StandardStream) async {
         var pauses = ExponentialBackoff(first: .milliseconds(1), longest: .milliseconds(100))
-        while self.console?.backlog(of: stream) ?? 0 > self.stage.withLock({ $0.largestBacklog }) {
+        // The queue for the journal is too small for the limits of the later stages. It never causes a long wait.
+        var stage: Stage { self.console == nil ? .running : self.stage.withLock { $0 } }
+        while self.display?.backlog(of: stream) ?? 0 > stage.largestBacklog {
             try? await EngineClock.real.sleep(for: pauses.next(random: 1))
         }
     }

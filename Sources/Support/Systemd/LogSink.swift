@@ -49,6 +49,8 @@ public final class LogSink: Sendable {
     private static let skipsOutput = Atomic(false)
     private let queuedOwnBytes = Locked(0)
     private let queuedOutputBytes = Locked(0)
+    /// The time at which the latest line of external programs that has left the queue had entered it.
+    private let outputQueuedAt = Locked(Uptime.zero)
     package let console = Console()
     /// For each stream, how many bytes of external programs' output are queued through `ProgramConsole` and not yet
     /// written.
@@ -132,7 +134,9 @@ public final class LogSink: Sendable {
             self.dropped.add(1, ordering: .relaxed)
             return
         }
+        let queuedAt = Uptime.sinceBoot()
         Self.queue.async {
+            if line.output != nil { self.outputQueuedAt.withLock { $0 = queuedAt } }
             let isSkipped = line.output != nil && Self.skipsOutput.load(ordering: .relaxed)
             if isSkipped || !self.writeNow(line) { self.dropped.add(1, ordering: .relaxed) }
             queuedBytes.withLock { $0 -= size }
@@ -245,6 +249,8 @@ extension LogSink: ProgramConsole {
     /// programs never reach this limit, because they are made to wait much earlier. Only the final lines of very many
     /// programs that have exited can reach it.
     private static let largestBacklog = 64 << 20
+    /// The journal counts as hung while the output of programs has been queued for longer than this.
+    private static let longestJournalDelay = Duration.seconds(2)
     /// The queue for writes to standard output. It is separate from `queue`, so that a stalled reader of standard
     /// output does not delay the agent's log on standard error.
     private static let outputQueue = DispatchQueue(label: "holdfast.output")
@@ -255,7 +261,12 @@ extension LogSink: ProgramConsole {
 
     package func align(_ names: [String]) { self.console.align(names) }
 
-    package func backlog(of stream: StandardStream) -> Int { self.backlogs.withLock { $0[stream] ?? 0 } }
+    package func backlog(of stream: StandardStream) -> Int {
+        guard self.usesJournal else { return self.backlogs.withLock { $0[stream] ?? 0 } }
+        // Programs wait for a journal that is busy, but not for one that hangs. Their lines are then dropped.
+        let hangs = .sinceBoot() - self.outputQueuedAt.withLock { $0 } > Self.longestJournalDelay
+        return hangs ? 0 : self.queuedOutputBytes.withLock { $0 }
+    }
 
     package func write(_ lines: [UInt8], from source: OutputSource) {
         self.enqueue(self.console.format(lines, from: source), from: source)
