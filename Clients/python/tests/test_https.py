@@ -1,6 +1,9 @@
 """Tests the plain HTTPS API, and compares it with the OpenAPI file that the controllers serve."""
 
+import http.client
+import json
 import os
+import ssl
 import subprocess
 from pathlib import Path
 
@@ -65,8 +68,32 @@ def test_a_bearer_token_must_belong_to_exactly_one_account(cluster, call, tmp_pa
     for account in ["one", "two"]:
         cluster.admin("account", "add", account, "--role", "user", "--token-file", tmp_path / "token")
     call("list", {})
-    call("list", {}, 503, token="1" * 64)
     call("list", {}, 401, token="1" * 64)
+
+
+def test_accounts_can_take_turns_on_one_connection(cluster, cleanup, tmp_path):
+    tokens = {"first": "2" * 64, "second": "3" * 64}
+    for account, token in tokens.items():
+        (tmp_path / "token").write_text(token)
+        cluster.admin("account", "add", account, "--role", "user", "--token-file", tmp_path / "token")
+    tls = ssl.create_default_context(cafile=cluster.folder / "authority/ca.pem")
+    connection = http.client.HTTPSConnection("127.0.0.1", cluster.ports[0], context=tls)
+    cleanup.callback(connection.close)
+    connection.connect()
+    socket = connection.sock
+
+    def claim(holder, token):
+        assert connection.sock is socket
+        body = json.dumps({"lease": holder, "holder": holder, "duration-ms": 600000})
+        connection.request("POST", "/lease/claim", body, {"Authorization": f"Bearer {token}"})
+        with connection.getresponse() as response:
+            response.read()
+            return response.status
+
+    for account in ["first", "second", "first"]:
+        assert claim(account, tokens[account]) == 200
+    assert claim("first", tokens["second"]) == 403
+    assert claim("second", "4" * 64) == 401
 
 
 def test_schemathesis_finds_no_difference(cluster, tmp_path):

@@ -59,12 +59,15 @@ import Testing
         #expect(answers == Array(repeating: false, count: 9) + [true])
     }
 
-    @Test("a second login does not change the session's caller")
+    @Test("a second login replaces the session's client, unless the connection is closed")
     func secondLogin() throws {
         var machine = self.machine()
         machine.loggedIn(as: try self.client("user-admin"), now: self.start)
         machine.loggedIn(as: try self.client("user-other"), now: self.start)
-        #expect(machine.client?.tag == EntityTag("user-admin"))
+        #expect(machine.client?.tag == EntityTag("user-other"))
+        _ = machine.connectionClosed()
+        machine.loggedIn(as: try self.client("user-admin"), now: self.start)
+        #expect(machine.client == nil)
     }
 
     @Test("closing the connection returns the running calls for cancellation and rejects new ones")

@@ -70,7 +70,7 @@ extension APISession {
         var isClosed: Bool { if case .closed = self.state { true } else { false } }
 
         mutating func loggedIn(as client: APIClient, now: NIODeadline) {
-            guard case .anonymous = self.state else { return }
+            guard !self.isClosed else { return }
             self.state = .loggedIn(client)
             self.timeout = client.tag.isAgent ? now + self.limits.pingTimeout : nil
         }

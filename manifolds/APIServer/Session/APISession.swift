@@ -28,6 +28,8 @@ final class APISession: RPCHandler {
     private let cancellation = CancellationToken()
     /// This token is cancelled when the connection closes or the server stops.
     private let waitCancellation = CancellationToken()
+    /// The hash of the account token with which the client has logged in.
+    private let tokenHash = Locked("")
     private let timer = Locked<Scheduled<Void>?>(nil)
 
     init(
@@ -187,7 +189,10 @@ final class APISession: RPCHandler {
         }
     }
 
-    /// Logs the client in. If it is logged in already, checks that it has sent the same credentials again.
+    /// Logs the client in, unless it is logged in with these credentials already.
+    ///
+    /// A proxy can send the HTTP requests of several accounts over one connection. They are handled one at a time, so
+    /// the connection passes to the account of each request.
     ///
     /// - Parameter completion: called exactly once, on the connection's event loop.
     private func logIn(
@@ -204,14 +209,15 @@ final class APISession: RPCHandler {
         let isCaughtUp = (isSecondCheck || client != nil) && self.services.isCaughtUp
         if isSecondCheck { self.services.updateAccounts() }
         let tag = login.tag ?? self.services.accounts.current.tag(ofToken: login.token) ?? ""
-        if let client, client.tag.description == tag, client.account?.tokenHash == Account.hash(of: login.token) {
+        let tokenHash = Account.hash(of: login.token)
+        if let client, client.tag.description == tag, self.tokenHash.withLock({ $0 }) == tokenHash {
             return completion(.success(client))
         }
         let (accounts, address) = (self.services.accounts, self.connection.address)
         do throws(RPCFailure) {
-            if client != nil {
-                // An HTTP client has sent the credentials of another account. Close the connection, because it belongs
-                // to the account that logged in first.
+            if client != nil, self.route != .http {
+                // Another log-in on this WebSocket has succeeded while this one was waiting. Close the connection,
+                // because it belongs to the account that logged in first.
                 self.connection.close("")
                 if accounts.current.accounts(token: login.token).isEmpty {
                     throw accounts.loginFailed(isCaughtUp: isCaughtUp)
@@ -230,6 +236,7 @@ final class APISession: RPCHandler {
                     end: end
                 )
             }
+            if case .success(.some) = result { client?.quota.removeConnection() }
             if case .failure(let error) = result, isSecondCheck || error.isTemporary { throw error }
             guard case .success(let client?) = result else {
                 if isSecondCheck { throw accounts.loginFailed(isCaughtUp: isCaughtUp) }
@@ -249,6 +256,7 @@ final class APISession: RPCHandler {
                 return
             }
             self.state.withLock { $0.loggedIn(as: client, now: .now()) }
+            self.tokenHash.withLock { $0 = tokenHash }
             self.connection.logIn(client.quota.connections)
             // The timer is still set to the time limit for the log-in. Set it again: an agent must now call
             // `Pinger.Ping` in time, and a user has no time limit.
