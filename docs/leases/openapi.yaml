@@ -9,7 +9,7 @@ info:
     unless you have extended the lease. Read `docs/leases/writing-a-client.md` before you hold leases with a generated client.
 
     Lengths of texts are limited in bytes of UTF-8. A field with the value `null` counts as missing. Responses can get further fields.
-    Any request can also get status 405 or 431, for a wrong method or too large headers. A connection belongs to the first account that uses it.
+    Any request can also get status 405 or 431, for a wrong method or too large headers.
 servers:
   - url: /
 security:
