@@ -42,6 +42,8 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
     private let codec: HTTPCodec
     private var state = State.idle
     private var incomplete: (head: HTTPRequestHead, body: ByteBuffer)?
+    /// Whether the client waits for status 100 before it sends the body of `incomplete`.
+    private var owesContinue = false
     private var queue = Deque<Received>()
     private var acceptsRequests = true {
         didSet { self.codec.splitter?.isDropping = !self.acceptsRequests }
@@ -92,18 +94,27 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         guard self.acceptsRequests else { return }
         switch Self.unwrapInboundIn(data) {
-        case .head(let head): self.incomplete = (head, ByteBuffer())
+        case .head(let head):
+            self.incomplete = (head, ByteBuffer())
+            self.owesContinue = head.expectsContinue
+            guard self.owesContinue else { return }
+            self.checkBodySize(head.headers.first(name: "content-length").map { Int($0) ?? .max } ?? 0)
+            self.handleNext()
         case .body(let part):
             self.incomplete?.body.writeImmutableBuffer(part)
-            let limit = self.server.limits.requestBodyBytes
-            guard self.incomplete?.body.readableBytes ?? 0 > limit else { return }
-            self.reject(HTTPResponse(.payloadTooLarge, "a request body may have at most \(limit) bytes"))
+            self.checkBodySize(self.incomplete?.body.readableBytes ?? 0)
         case .end:
             guard let (head, body) = self.incomplete.take() else { return }
             self.queue.append(.request(head, body: body))
             if self.queue.count == Self.queueLimit { self.acceptsRequests = false }
             self.handleNext()
         }
+    }
+
+    private func checkBodySize(_ bytes: Int) {
+        let limit = self.server.limits.requestBodyBytes
+        guard bytes > limit else { return }
+        self.reject(HTTPResponse(.payloadTooLarge, "a request body may have at most \(limit) bytes"))
     }
 
     func read(context: ChannelHandlerContext) {
@@ -148,14 +159,21 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
     }
 
     private func handleNext() {
-        guard let context = self.context, self.state == .idle, !self.limiter.isPaused, let next = self.queue.popFirst()
-        else { return }
+        guard let context = self.context, self.state == .idle, !self.limiter.isPaused else { return }
+        guard let next = self.queue.popFirst() else { return self.askForBody(context) }
         if self.queue.isEmpty, exchange(&self.isReadPostponed, with: false) { context.read() }
         self.limiter.charge(ClientBudget.requestBytes)
         switch next {
         case .request(let head, let body): self.respond(to: head, body: body, context: context)
         case .invalid(let response): self.write(response, to: nil)
         }
+    }
+
+    /// Sends status 100 if the client waits for it. Call this only when all earlier requests are answered.
+    private func askForBody(_ context: ChannelHandlerContext) {
+        guard self.incomplete != nil, exchange(&self.owesContinue, with: false) else { return }
+        let head = HTTPResponseHead(version: .http1_1, status: .continue)
+        context.writeAndFlush(Self.wrapOutboundOut(.head(head)), promise: nil)
     }
 
     private func respond(to head: HTTPRequestHead, body: ByteBuffer, context: ChannelHandlerContext) {
@@ -382,6 +400,11 @@ extension HTTPConnectionHandler: ServerConnection {
 }
 
 extension HTTPRequestHead {
+    /// Whether the client waits for status 100. RFC 9110, section 10.1.1, says to ignore this in HTTP/1.0.
+    fileprivate var expectsContinue: Bool {
+        self.version == .http1_1 && self.headers[canonicalForm: "expect"].contains { $0.lowercased() == "100-continue" }
+    }
+
     /// Whether the request asks for an upgrade to this protocol. The header `upgrade` must contain the protocol, and
     /// the header `connection` must contain the word `upgrade`.
     fileprivate func asksForUpgrade(to protocolName: String) -> Bool {

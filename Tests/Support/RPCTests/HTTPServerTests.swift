@@ -261,6 +261,25 @@ struct HTTPServerTests {
         }
     }
 
+    @Test(
+        "a client that expects status 100 gets it after all earlier responses, unless its body is too large",
+        arguments: [
+            ("", 3, ["100", "404"]), ("GET /health HTTP/1.1\r\nhost: x\r\n\r\n", 3, ["200", "100", "404"]),
+            ("", 8_192, ["100", "404"]), ("", 8_193, ["413"]),
+        ]
+    )
+    func expectation(earlier: String, bytes: Int, statuses: [String]) async throws {
+        try await ServerFixture.with { fixture in
+            let answers = try await RawHTTP.exchange(
+                port: fixture.port,
+                earlier + "POST /x HTTP/1.1\r\nhost: x\r\nExpect: 100-Continue\r\ncontent-length: \(bytes)\r\n"
+                    + "connection: close\r\n\r\n",
+                body: String(repeating: "x", count: bytes)
+            )
+            #expect(answers.components(of: "HTTP/1.1 ").map { String($0.prefix(3)) } == statuses)
+        }
+    }
+
     /// An invalid request, with a short name for the test report.
     enum BadRequest: String, CaseIterable, Sendable {
         case notHTTP, largeHeader, longAddress, endlessAddress, largeBody, notAnUpgrade, notAGet, noKey, otherUpgrade

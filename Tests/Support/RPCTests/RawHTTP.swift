@@ -4,14 +4,16 @@ import NIOSSL
 
 /// Sends bytes over TLS and returns everything that arrives until the server closes the connection.
 enum RawHTTP {
-    static func exchange(port: Int, _ request: String) async throws -> String {
+    /// - Parameter body: sent when status 100 has arrived.
+    static func exchange(port: Int, _ request: String, body: String? = nil) async throws -> String {
         let answer = ServerFixture.group.next().makePromise(of: String.self)
         let tls = try ServerFixture.clientTLS()
         let channel = try await ClientBootstrap(group: ServerFixture.group)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     try channel.pipeline.syncOperations.addHandlers([
-                        NIOSSLClientHandler(context: tls, serverHostname: "juju-apiserver"), Collector(answer),
+                        NIOSSLClientHandler(context: tls, serverHostname: "juju-apiserver"),
+                        Collector(answer, body: body),
                     ])
                 }
             }
@@ -26,11 +28,16 @@ enum RawHTTP {
         typealias InboundIn = ByteBuffer
         private let answer: EventLoopPromise<String>
         private var bytes = ByteBuffer()
+        private var body: String?
 
-        init(_ answer: EventLoopPromise<String>) { self.answer = answer }
+        init(_ answer: EventLoopPromise<String>, body: String?) { (self.answer, self.body) = (answer, body) }
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
             self.bytes.writeImmutableBuffer(Self.unwrapInboundIn(data))
+            guard String(buffer: self.bytes).hasSuffix("100 Continue\r\n\r\n"), let body = self.body.take() else {
+                return
+            }
+            context.channel.writeAndFlush(ByteBuffer(string: body), promise: nil)
         }
 
         func channelInactive(context: ChannelHandlerContext) { self.answer.succeed(String(buffer: self.bytes)) }
