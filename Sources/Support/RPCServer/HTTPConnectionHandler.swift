@@ -182,7 +182,7 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
         }
         // This call throws if the connection has no TLS handler.
         let certificate = try? context.pipeline.syncOperations.nioSSL_peerCertificate()
-        var request = HTTPRequest(path: String(head.uri.prefix { $0 != "?" }), peerCertificate: certificate)
+        var request = HTTPRequest(path: head.path, peerCertificate: certificate)
         request.hasQuery = head.uri.dropLast().contains("?")
         (request.method, request.headers, request.body) = (head.method, head.headers, body)
         // The HTTP decoder stops after a request for an upgrade. So the connection cannot be used for another request.
@@ -255,6 +255,8 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
         headers.replaceOrAdd(name: "content-type", value: response.contentType)
         headers.replaceOrAdd(name: "content-length", value: String(response.body.readableBytes))
         if !keepAlive { headers.replaceOrAdd(name: "connection", value: "close") }
+        // Without this header, a client of HTTP/1.0 waits until the connection is closed.
+        if keepAlive, request?.version == .http1_0 { headers.add(name: "connection", value: "keep-alive") }
         self.state = keepAlive ? .sending : .closing
         self.deadline = .now() + self.server.limits.slowReaderTimeout
         self.limiter.charge(response.body.readableBytes)
@@ -400,6 +402,14 @@ extension HTTPConnectionHandler: ServerConnection {
 }
 
 extension HTTPRequestHead {
+    /// The path without the query. Proxies can send a whole URL; see RFC 9112, section 3.2.2.
+    fileprivate var path: String {
+        let target = self.uri.prefix { $0 != "?" }
+        guard !target.hasPrefix("/"), let separator = target.firstRange(of: "://") else { return String(target) }
+        let path = target[separator.upperBound...].drop { $0 != "/" }
+        return path.isEmpty ? "/" : String(path)
+    }
+
     /// Whether the client waits for status 100. RFC 9110, section 10.1.1, says to ignore this in HTTP/1.0.
     fileprivate var expectsContinue: Bool {
         self.version == .http1_1 && self.headers[canonicalForm: "expect"].contains { $0.lowercased() == "100-continue" }

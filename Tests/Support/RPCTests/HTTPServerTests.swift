@@ -280,6 +280,18 @@ struct HTTPServerTests {
         }
     }
 
+    @Test("a request can name a whole URL, and a client of HTTP/1.0 learns that its connection stays open")
+    func olderForms() async throws {
+        try await ServerFixture.with { fixture in
+            let answers = try await RawHTTP.exchange(
+                port: fixture.port,
+                "GET /health HTTP/1.0\r\nconnection: keep-alive\r\n\r\nGET https://x:1/health HTTP/1.0\r\n\r\n"
+            ).components(of: "HTTP/1.1 ")
+            #expect(answers.map { $0.prefix(3) } == ["200", "200"])
+            #expect(answers.map { $0.contains("connection: keep-alive") } == [true, false])
+        }
+    }
+
     /// An invalid request, with a short name for the test report.
     enum BadRequest: String, CaseIterable, Sendable {
         case notHTTP, largeHeader, longAddress, endlessAddress, largeBody, notAnUpgrade, notAGet, noKey, otherUpgrade
