@@ -96,6 +96,12 @@ def test_accounts_can_take_turns_on_one_connection(cluster, cleanup, tmp_path):
     assert claim("second", "4" * 64) == 401
 
 
+def test_a_controller_asks_only_for_certificates_of_its_own_authority(cluster):
+    command = ["openssl", "s_client", "-connect", f"127.0.0.1:{cluster.ports[0]}"]
+    handshake = subprocess.run(command, input="", capture_output=True, text=True, check=False).stdout
+    assert "Acceptable client certificate CA names" in handshake
+
+
 def test_schemathesis_finds_no_difference(cluster, tmp_path):
     command = f"""schemathesis run https://127.0.0.1:{cluster.ports[0]}/openapi.yaml --generation-deterministic
         --checks all --tls-verify {cluster.folder}/authority/ca.pem --max-examples 30

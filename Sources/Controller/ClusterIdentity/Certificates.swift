@@ -121,6 +121,9 @@ package struct Certificates: Sendable {
             server.curves = [.x25519_MLKEM768, .x25519, .secp256r1]
             server.certificateVerification = .optionalVerification
             server.trustRoots = roots
+            // Name the authority in the request for a certificate. Otherwise Java, Go and browsers offer a certificate
+            // that they own for another service, and the handshake fails.
+            server.sendCANameList = true
             self.serverTLS = try NIOSSLContext(configuration: server)
             server.sslContextCallback = { client, promise in
                 promise.succeed(
