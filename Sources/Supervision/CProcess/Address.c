@@ -57,6 +57,10 @@ static int request(int type, int flags, unsigned index, const unsigned char *add
     struct ifa_cacheinfo lifetimes = {.ifa_prefered = is_ipv6 ? 0 : seconds, .ifa_valid = seconds};
     add_attribute(&message.header, IFA_LOCAL, address, size);
     if (seconds) add_attribute(&message.header, IFA_CACHEINFO, &lifetimes, sizeof lifetimes);
+    /* If the host has a route to the same IPv6 network with the same metric, the kernel gives it the lifetime of this address. So use a
+       metric that is higher than those of network managers. */
+    uint32_t metric = 1 << 20;
+    if (seconds && is_ipv6) add_attribute(&message.header, IFA_RT_PRIORITY, &metric, sizeof metric);
 
     struct {
         struct nlmsghdr header;

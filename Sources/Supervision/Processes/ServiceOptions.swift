@@ -58,7 +58,7 @@ package struct ServiceOptions: Sendable {
             (self.probeInterval >= .milliseconds(500), "probe-interval", "must be at least 500ms"),
             (
                 self.address == nil || self.floatingAddress != nil, "address",
-                "must be an IP address, such as 192.0.2.100 or 2001:db8::100/64"
+                "must be an IP address, such as 192.0.2.100 or 2001:db8::100"
             ),
             (self.address == nil || self.device != nil, "address", "requires \(spell("device")), such as eth0"),
             (self.device == nil || self.address != nil, "device", "requires \(spell("address"))"),

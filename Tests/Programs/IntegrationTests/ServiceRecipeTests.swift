@@ -106,6 +106,24 @@ import Testing
         )
     }
 
+    @Test("an IPv6 address with a prefix length leaves the host's own route to that network unchanged")
+    func routeOfHost() async throws {
+        try await Container.run(
+            #"""
+            cluster 1
+            systemctl start holdfastd@1
+            ip link add eth0 type veth peer name eth1
+            for device in eth0 eth1; do ip link set $device up; done
+            # An address from router advertisements has a lifetime too.
+            ip address add 2001:db8::5/64 dev eth0 nodad valid_lft 86400 preferred_lft 86400
+            await 'ip link show eth0 | grep "state UP"'
+            holdfast lease run address --address 2001:db8::100/64 --device eth0 -- \
+                sh -c 'ip -6 monitor address | grep -m 2 2001:db8::100'
+            ip -6 route show 2001:db8::/64 | grep -E 'metric 256 expires [0-9]{5}sec'
+            """#
+        )
+    }
+
     @Test("a stack keeps its address on the preferred host, and moves it after faults")
     func floatingAddressOfStack() async throws {
         try await self.run(
