@@ -5,19 +5,22 @@ import Testing
 /// systemd.
 @Suite(.serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct ServiceComparisonTests
 {
-    private func run(_ command: String) async throws {
+    private func run(_ commands: String...) async throws {
         let paths =
-            ["supervisors", "sample", "comparison", "daemons"].map { "Tests/Programs/Services/\($0).py" } + [
+            ["supervisors", "sample", "comparison", "notifications", "daemons"].map {
+                "Tests/Programs/Services/\($0).py"
+            } + [
                 "Tests/Faults/local_cluster.py"
             ]
         try await Container.run(
-            Project.text("Tests/Programs/Services/start-agent.sh") + "/usr/bin/python3 /services/\(command)",
+            Project.text("Tests/Programs/Services/start-agent.sh")
+                + commands.map { "/usr/bin/python3 /services/\($0)\n" }.joined(),
             files: paths
         )
     }
 
-    @Test("programs get the same signals and become ready at the same point as under systemd")
-    func table() async throws { try await self.run("comparison.py") }
+    @Test("programs get the same signals as under systemd, and their notifications have the same effects")
+    func table() async throws { try await self.run("notifications.py", "comparison.py") }
 
     @Test(
         "a real daemon becomes ready, and stops as cleanly as under systemd",

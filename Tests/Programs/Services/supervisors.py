@@ -52,12 +52,13 @@ class Worker:
         draft.rename(f"{draft}.holdfast.yaml")
         run("systemctl", "kill", "--kill-who=main", "--signal=HUP", "holdfast-agent")
 
-    def why(self):
+    def request(self, method: str, parameters: dict) -> dict:
         with socket.socket(socket.AF_UNIX) as engine:
             engine.connect("/run/holdfast-agent/engine.socket")
-            engine.sendall(json.dumps({"type": "Engine", "request": "Why", "params": {"name": self.name}}).encode() + b"\n")
-            return json.loads(engine.makefile().readline())["response"].get("explanation", {})
+            engine.sendall(json.dumps({"type": "Engine", "request": method, "params": parameters}).encode() + b"\n")
+            return json.loads(engine.makefile().readline())["response"]
 
+    def why(self): return self.request("Why", {"name": self.name}).get("explanation", {})
     def status(self): return self.why().get("reason", "")
     def is_ready(self): return self.why().get("state") == "ready"
 
