@@ -42,7 +42,7 @@ class LeaseRun(Unit):
         prefix = ["holdfast", "lease", "run", self.name, "--stop-signal", options.get("stop-signal", "SIGTERM"),
                   "--stop-timeout", options.get("stop-timeout", "60s"), "--signal-to", options.get("signal-to", "server")]
         return {"ExecStart": shlex.join([*prefix, "--", *command]), "LoadCredential": "client:/var/lib/holdfast/client.json",
-                "Environment": "HOLDFAST_CONFIG=%d/client"}
+                "Environment": "HOLDFAST_CONFIG=/run/credentials/%n/client"}
 
 
 class Worker:
