@@ -252,3 +252,16 @@ tests:
       - expr: count by (job) (ALERTS{alertname="HoldfastWorkerDown",alertstate="firing"})
         eval_time: 30m
         exp_samples: *bad
+  # Agents are not clusters, even if they are down, restart or have many open files.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="holdfast-agent"}', values: '1x60'}
+      - {series: 'up{job="holdfast_agents_eu"}', values: '0x60'}
+      - {series: 'process_start_time_seconds{job="holdfast-agent"}', values: '0+60x60'}
+      - {series: 'process_open_fds{job="holdfast-agent"}', values: '9x60'}
+      - {series: 'process_max_fds{job="holdfast-agent"}', values: '10x60'}
+      - {series: 'up{job="holdfast-magenta"}', values: '0x60'}
+    promql_expr_test:
+      - expr: group by (job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{job="holdfast-magenta"}', value: 1}]

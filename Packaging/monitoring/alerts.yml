@@ -1,25 +1,26 @@
 # Alerts for Prometheus. Use one job for each cluster, with a name that begins with "holdfast".
+# Jobs with the word "agent" or "agents", such as holdfast-agent, are not clusters.
 # /usr/share/doc/holdfast/docs/cluster/monitoring.md says what to do for each alert.
 groups:
   - name: holdfast
     rules:
       - alert: HoldfastControllerDown
-        expr: up{job=~"holdfast.*"} == 0
+        expr: up{job=~"holdfast.*",job!~".*[-_]agents?([-_].*)?"} == 0
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "The controller does not answer."}
       - alert: HoldfastNoLeader
-        expr: count by (job) (up{job=~"holdfast.*"}) unless max by (job) (holdfast_raft_serving) == 1
+        expr: count by (job) (up{job=~"holdfast.*",job!~".*[-_]agents?([-_].*)?"}) unless max by (job) (holdfast_raft_serving) == 1
         for: 30s
         labels: {severity: critical}
         annotations: {summary: "The cluster has no leader, so holders lose their leases."}
       - alert: HoldfastControllerIsolated
-        expr: up{job=~"holdfast.*"} == 1 unless holdfast_raft_has_leader == 1
+        expr: up{job=~"holdfast.*",job!~".*[-_]agents?([-_].*)?"} == 1 unless holdfast_raft_has_leader == 1
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "The controller runs, but has no leader."}
       - alert: HoldfastControllerRestarts
-        expr: changes(process_start_time_seconds{job=~"holdfast.*"}[15m]) > 3
+        expr: changes(process_start_time_seconds{job=~"holdfast.*",job!~".*[-_]agents?([-_].*)?"}[15m]) > 3
         labels: {severity: warning}
         annotations: {summary: "The controller restarts repeatedly."}
       - alert: HoldfastFrequentElections
@@ -91,7 +92,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "A certificate expires within 30 days."}
       - alert: HoldfastManyOpenFiles
-        expr: process_open_fds{job=~"holdfast.*"} / process_max_fds > 0.8
+        expr: process_open_fds{job=~"holdfast.*",job!~".*[-_]agents?([-_].*)?"} / process_max_fds > 0.8
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "80 % of the allowed files are open."}
