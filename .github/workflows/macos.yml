@@ -14,7 +14,7 @@ jobs:
     runs-on: macos-26
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
       - run: |
           for library in DependencyEngine DependencyEngineTools DependencyEngineTesting; do
             swift build --disable-default-traits --target "$library"

@@ -25,10 +25,10 @@ jobs:
       image: ${{ matrix.image }}
       options: --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
       - run: apt-get update && apt-get install -y --no-install-recommends make
       - run: make test
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         if: failure()
         with:
           name: logs-${{ strategy.job-index }}

@@ -30,19 +30,19 @@ jobs:
       # The tests start systemd in namespaces, and need an init process that reaps orphans.
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
       - run: git config --global --add safe.directory "$PWD"
       - run: apt-get update && apt-get install -y --no-install-recommends make procps zstd
       # A cache cannot be updated, so a new one is saved only when the manifest or this file (and thus the image)
       # changes.
-      - uses: actions/cache@v4
+      - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
         with:
           path: .build
           key: build-${{ runner.arch }}-${{ hashFiles('Package.swift', '.github/workflows/test.yml') }}
       - run: Scripts/pinned-versions use
       - run: .ci/run
       - run: Scripts/pinned-versions check
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         if: failure()
         with:
           name: logs
@@ -54,7 +54,7 @@ jobs:
     timeout-minutes: 60
     container: swift:6.3.1-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
       - run: apt-get update && apt-get install -y --no-install-recommends make
       - run: Scripts/pinned-versions use
       - run: HOLDFAST_STRICT=1 make test ONLY=tools
