@@ -182,7 +182,8 @@ package final class StartHistory: Sendable {
         if let error = stored.error { throw error }
     }
 
-    /// Saves the history, and returns whether the file now keeps this controller from running. Blocks the calling thread.
+    /// Saves the history, and returns whether the file now keeps this controller from running. Blocks the calling
+    /// thread.
     package func saveRefusal() -> Bool {
         try? self.save()
         return self.state.withLock { $0.saved?.refusal != nil }

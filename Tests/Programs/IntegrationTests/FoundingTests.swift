@@ -4,7 +4,8 @@ import Testing
 
 /// Founds, restores and opens clusters of real controllers that have a secret.
 @Suite struct FoundingTests {
-    /// Runs a script with the controllers 1 to 6, of which 1 to 3 have a secret. The cluster of the `Shell` is not used.
+    /// Runs a script with the controllers 1 to 6, of which 1 to 3 have a secret. The cluster of the `Shell` is not
+    /// used.
     private func expect(_ script: String, sourceLocation: SourceLocation = #_sourceLocation) async throws {
         let addresses = try (1...6).map { _ in try TestCluster.newAddresses() }.joined(separator: " ")
         let functions = #"""
