@@ -7,6 +7,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/time.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -92,7 +93,7 @@ static void exit_with_failure(int number) { _exit(1); }
 void holdfast_crash_process(const char *problem) {
     /* A disk that hangs must not delay the exit. */
     signal(SIGALRM, exit_with_failure);
-    ualarm(200000, 0);
+    setitimer(ITIMER_REAL, &(struct itimerval){.it_value.tv_usec = 200000}, NULL);
     report(SIGABRT, problem);
     _exit(1);
 }
