@@ -67,7 +67,7 @@ STEPS := lint test-engine test-logic test-modules test-cluster test-locks test-c
 TEST_STEP_NAMES := $(STEPS:test-%=%)
 OTHER_STEPS := build-tests bench-parts bench-juju bench-api bench-peers bench-endurance reference screenshots plugin-sdk
 NEED_SETUP := run test test-all test-release faults bench build deb image release docs $(OTHER_STEPS) \
-	$(filter-out lint test-engine,$(STEPS))
+	$(filter-out test-engine,$(STEPS))
 
 TEST_STEPS := build-tests test-logic test-modules test-cluster
 # The results of the additional steps depend on the version of Swift, so users do not run them.
@@ -79,7 +79,7 @@ steps_of_test = $(if $(ONLY),$(foreach name,$(ONLY),$(call find_step,$(name))),$
 steps_of_bench = $(or $(filter bench-$(ONLY),$(OTHER_STEPS)),bench-parts)
 steps_of_docs = $(if $(ONLY),$(or $(filter screenshots,$(ONLY)),$(error 'make docs' has only the step screenshots)),reference)
 
-.PHONY: help setup clean-run lint format test-engine $(NEED_SETUP)
+.PHONY: help setup clean-run format test-engine $(NEED_SETUP)
 
 help:
 	@:$(info $(HELP))
@@ -162,7 +162,7 @@ faults: build
 	Tests/Faults/rolling-restarts
 	Tests/Faults/rolling-restarts --round-trip-ms 300 --seconds 15
 
-test: $(if $(filter-out lint engine,$(or $(ONLY),all)),setup)
+test: $(if $(filter-out engine,$(or $(ONLY),all)),setup)
 	@Scripts/steps $(steps_of_test)
 
 # The tests for Python and the browser mostly wait, so the simulator uses the idle time.
@@ -183,6 +183,9 @@ test-optimized: setup
 build-tests: setup
 	$(SWIFT_BUILD) $(PROGRAMS)
 	$(SWIFT_BUILD) --product holdfastPackageTests
+
+lint: setup
+	@Scripts/lint
 
 test-logic: build-tests
 	$(SWIFT_TEST) --filter '$(COMPUTING)' --skip '$(LONG)'
@@ -205,8 +208,6 @@ test-cluster: build-tests
 
 test-processes: build-tests
 	for program in generate-manual holdfast-shop HoldfastSystemdProcess; do $(SWIFT_BUILD) --product $$program || exit 1; done
-	@# The scripts stop at each error, and their names contain no spaces.
-	shellcheck --shell bash --severity warning --exclude SC2046,SC2164 Tests/Programs/*/*.sh
 	/usr/bin/python3 Tests/Programs/Stacks/schema.py .build/debug/holdfast-agent
 	@Tests/Programs/Stacks/install-launchers
 	/usr/bin/python3 -B Tests/Programs/Stacks/spellings.py .build/debug
@@ -234,9 +235,7 @@ test-daemons: build-tests
 # The tests mostly wait for leases, so three files run at a time.
 test-python: build-tests
 	@Clients/python/tests/install
-	grep -rlIE '^#!.*python' Benchmarks Examples Packaging Scripts Tests | $(WITH_PYTHON) xargs ruff check --no-cache --exclude Clients .
-	cd Clients/python && export $(WITH_PYTHON) && ruff format --no-cache --check && ruff check --no-cache \
-		&& mypy --strict --cache-dir /dev/null holdfast && ls tests/test_*.py | xargs -n 1 -P 3 pytest -q -rfEs -p no:cacheprovider
+	cd Clients/python && ls tests/test_*.py | $(WITH_PYTHON) xargs -n 1 -P 3 pytest -q -rfEs -p no:cacheprovider
 
 # A part of the table of `make faults`. Three columns always run, and the commit chooses the others.
 test-holders: build-tests
@@ -330,12 +329,6 @@ endif
 test-engine:
 	HOLDFAST_TESTS=Engine $(SWIFT_BUILD) --product holdfastPackageTests
 	HOLDFAST_TESTS=Engine $(FEW_AT_ONCE) $(SWIFT_TEST)
-
-lint:
-	swift format lint --strict --recursive $(FORMATTED)
-	@! grep -rnP --include='*.swift' '^(?=.{121}) *//' Package.swift Sources manifolds Benchmarks || { echo "error: wrap these comments at 120 columns"; exit 1; }
-	@Scripts/lint-imports
-	@Scripts/lint-links
 
 format:
 	swift format format --in-place --recursive $(FORMATTED)
