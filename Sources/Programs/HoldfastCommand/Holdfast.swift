@@ -33,7 +33,6 @@ struct Holdfast: AsyncParsableCommand {
             if arguments.first == CommandProbe.guardName { CommandProbe.runGuard(socket: socket) }
         }
         Self.exitIfSubcommandIsUnknown()
-        Self.exitIfOptionWasRemoved()
         await Self.main(nil)
     }
 }

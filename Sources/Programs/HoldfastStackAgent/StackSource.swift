@@ -33,7 +33,7 @@ struct StackSource: Sendable {
     }
 
     private func names(in directory: PluginDirectory) throws -> [String] {
-        try self.file.map { [$0] } ?? directory.list(suffixes: [".so", ProgramFiles.stackName])
+        try self.file.map { [$0] } ?? directory.list(suffixes: [ProgramFiles.stackName])
     }
 
     private func load(_ name: String, in directory: PluginDirectory) throws(PluginRejection) -> PluginFile {
@@ -54,11 +54,6 @@ struct StackSource: Sendable {
         var (files, problems) = ([StackFile](), [String]())
         for name in try self.names(in: directory) {
             do {
-                if self.file == nil, name.hasSuffix(".so") {
-                    throw ConfigurationError(
-                        "\(directory.path)/\(name): only holdfastd loads shared objects, so remove the file"
-                    )
-                }
                 let file = try self.load(name, in: directory)
                 let programs = try ProgramFiles.read(file.bytes, path: file.path, directory: self.directory)
                 files.append(StackFile(name: name, checksum: file.checksum, programs: programs))

@@ -1,4 +1,3 @@
-import HoldfastCommandLineSupport
 import HoldfastSettings
 
 /// Finds the entries of a file that YAML accepts, but that would mean something else than their author thinks.
@@ -30,7 +29,7 @@ enum LikelyMistakes {
     static func errors(in program: YAMLValue) -> [Finding] {
         (program.members ?? []).compactMap { key, value in
             let problem =
-                RemovedNames.problem(with: key) ?? ForeignKeys.problem(with: key)
+                ForeignKeys.problem(with: key)
                 ?? Self.problem(with: value, of: key).map { "\"\(key)\" \($0)" }
             return problem.map { ([key], $0) }
         }

@@ -162,8 +162,6 @@ import Testing
         try await self.run(
             #"""
             install -D Greeter.so /plugins/Greeter.so
-            fails 78 shop check --plugins /plugins 2>log
-            grep 'only holdfastd loads shared objects' log
             cluster 1
             setting '"plugin-directory": "\/plugins", "plugins": {"Greeter": {"name": "Ada"}}'
             systemctl start holdfastd@1

@@ -180,15 +180,6 @@ import Testing
         }
     }
 
-    @Test("a removed option is a usage error that names its successor")
-    func removed() async throws {
-        try await Shell.with { shell in
-            let status = try await shell.run("holdfast lease run db --signal-all -- true")
-            #expect(status == 64)
-            #expect(shell.text("output").contains(/was removed: .*--signal-to all/))
-        }
-    }
-
     @Test("a run fails if its lease is revoked, although the program exits with 0")
     func revokedRun() async throws {
         try await Shell.with { shell in

@@ -2,7 +2,7 @@
 program web 'exec sleep 999'
 systemctl start holdfast-agent
 old=$(show MainPID holdfast-agent)
-program web 'exec sleep 999' 'signal-all: true'
+program web 'exec sleep 999' 'signal-to: everybody'
 echo 'mail: {command: "true", stop-timeout: never-ever}' >/etc/holdfast-agent/mail.holdfast.yaml
 dpkg -i holdfast-agent.deb 2>errors
 for text in signal-to stop-timeout 'keeps running'; do grep "$text" errors; done

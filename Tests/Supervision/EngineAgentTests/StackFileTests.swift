@@ -163,12 +163,6 @@ import Testing
     )
     func compatibleLeases(text: String) throws { try self.read(Self.leased + text) }
 
-    @Test("the error for a removed key names its successor")
-    func removedKey() {
-        let error = #expect(throws: ConfigurationError.self) { try self.read("a: {command: x, signal-all: true}") }
-        #expect(error?.description.contains("use 'signal-to: all'") == true)
-    }
-
     @Test("$HOSTNAME is the host's name in the holder and the value, which may have 256 bytes")
     func hostName() throws {
         let program = try self.read("p: {command: x, lease: l, holder: app/$HOSTNAME, value: '${HOSTNAME}:80'}")[0]

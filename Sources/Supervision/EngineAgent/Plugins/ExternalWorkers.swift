@@ -107,12 +107,13 @@ package struct ExternalWorkers: Sendable {
         // applies.
         let isProtected = self.protectsDeclarations || geteuid() == 0
         let directory = try self.directory.resolved(isProtected: isProtected)
-        let names = try directory.list(suffixes: [".so", ProgramFiles.stackName])
+        let names = try directory.list(suffixes: (self.loader == nil ? [] : [".so"]) + [ProgramFiles.stackName])
         for name in names {
             do {
-                if name.hasSuffix(".so") {
+                if let loader = self.loader, name.hasSuffix(".so") {
                     contents.versions[name] = try self.sharedObject(
                         PluginFile(name, in: directory),
+                        loader: loader,
                         replacing: contents.previous[name]
                     )
                     continue
@@ -155,12 +156,9 @@ package struct ExternalWorkers: Sendable {
 
     /// Loads a shared object. If a version of it is already loaded, returns that version, because Swift code cannot be
     /// unloaded.
-    private func sharedObject(_ file: PluginFile, replacing old: Version?) throws -> Version {
-        guard let loader = self.loader else {
-            throw ConfigurationError(
-                "\(file.path): only holdfastd loads shared objects, so remove the file, and list its plugin in Agent.plugins"
-            )
-        }
+    private func sharedObject(_ file: PluginFile, loader: any SharedObjectLoader, replacing old: Version?) throws
+        -> Version
+    {
         if var old, old.checksum == file.checksum {
             old.needsRestart = false
             return old
