@@ -59,9 +59,6 @@ extension APIServices {
     /// the request. Without this check, a process on another host with a copy of a controller's settings could replace
     /// that controller.
     private func verifyAddress(_ request: Enrolment.Request) async throws(RPCFailure) {
-        guard let process = request.process else {
-            throw .refused("its request does not name its process")
-        }
         let new = request.controller
         var addresses = [new.peerAddress ?? new.address]
         // The new controller must prove that it runs on the host of the member that it replaces. Its peer address (the
@@ -78,7 +75,9 @@ extension APIServices {
             do { answer = try await Enrolment.Method.describe.call([:], at: address, as: self.identity) } catch {
                 throw .refused("the leader cannot reach it at \(address): \(remedy) (\(error))")
             }
-            guard answer.process == process else { throw .refused("\(address) leads to another process: \(remedy)") }
+            guard answer.process == request.process else {
+                throw .refused("\(address) leads to another process: \(remedy)")
+            }
         }
     }
 

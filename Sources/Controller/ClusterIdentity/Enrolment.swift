@@ -75,7 +75,7 @@ package enum Enrolment {
         package let replacedID: UInt64?
         /// The random id of the calling process; see `Answer.process`. The leader queries the caller's address and
         /// expects the same id, to verify that the address really reaches the caller.
-        package let process: String?
+        package let process: String
     }
 
     package enum Step: Sendable, Hashable {
@@ -126,7 +126,7 @@ package enum Enrolment {
             )
         }
         let former = leader.controllers.first { $0.address == own.address }
-        let request = Request(cluster: cluster, controller: entry, replacedID: former?.id, process: own.process)
+        let request = Request(cluster: cluster, controller: entry, replacedID: former?.id, process: own.process ?? "")
         return .join(leader: leader.address, request)
     }
 

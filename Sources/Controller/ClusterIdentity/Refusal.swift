@@ -11,21 +11,14 @@ package enum Refusal: String, Sendable, Codable {
     /// The header with the raw value in a response that rejects a connection.
     package static let header = "holdfast-refusal"
 
-    /// The text that is sent beside the code. Release 1.0.0-rc.1 reads only this text, so it must not change.
+    /// The text for logs that is sent beside the code.
     package func summary(for id: UInt64) -> String {
         switch self {
         case .removed: "controller \(id) must not run: it is not a member of the cluster any more"
-        case .outdated, .copy: "controller \(id) must not run: its disk is an old copy, which lacks votes and leases"
+        case .outdated: "controller \(id) must not run: its disk is an old copy, which lacks votes and leases"
+        case .copy: "controller \(id) must not run: another controller \(id) is connected to the cluster"
         case .replaced: "controller \(id) must not run: a restored cluster has replaced its cluster"
         }
-    }
-
-    /// Recognizes a reason in a text of release 1.0.0-rc.1, which has no codes.
-    package init?(olderText text: String, about id: UInt64) {
-        guard let found = [Self.removed, .outdated].first(where: { text.contains($0.summary(for: id)) }) else {
-            return nil
-        }
-        self = found
     }
 
     /// The error with which the controller `id` ends. A controller cannot know whether it is a copy or the original, so
@@ -39,9 +32,8 @@ package enum Refusal: String, Sendable, Codable {
             "\(self.summary(for: id)), or a copy of it has run in its place. A damaged or missing starts.json has the "
                 + "same effect. Look for a copy before you delete anything; see 'Replace a lost disk' in maintenance.md"
         case .copy:
-            "controller \(id) must not run: another controller \(id) is connected to the cluster. If this machine is a "
-                + "copy, shut it down. Otherwise look for the copy before you delete anything; see 'Replace a lost "
-                + "disk' in maintenance.md"
+            "\(self.summary(for: id)). If this machine is a copy, shut it down. Otherwise look for the copy before you "
+                + "delete anything; see 'Replace a lost disk' in maintenance.md"
         case .replaced:
             "\(self.summary(for: id)). Its data is unchanged. See 'If an old controller returns' in backups.md. To "
                 + "abandon the restore, save this data with 'holdfastd salvage'"

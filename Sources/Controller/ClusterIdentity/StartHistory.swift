@@ -50,13 +50,11 @@ package final class StartHistory: Sendable {
 
         var error: IdentityError? {
             guard let text = self.refusal else { return nil }
-            // Do not repeat the message of release 1.0.0-rc.1, which advises deleting the data.
-            if self.reason == nil, let id = text.firstMatch(of: /\d+/).flatMap({ UInt64($0.output) }),
-                let reason = Refusal(olderText: text, about: id)
-            {
-                return IdentityError(.refused(reason), reason.message(for: id))
-            }
-            return IdentityError(.refused(self.reason), text)
+            // A message without a reason advises deleting the data, so do not repeat it.
+            let general =
+                "this controller must not run: it was removed from its cluster, or its disk is an old copy. Look for a "
+                + "copy before you delete anything; see 'Replace a lost disk' in maintenance.md"
+            return IdentityError(.refused(self.reason), self.reason == nil ? general : text)
         }
 
         func isOutdated(_ starts: Starts, of peer: UInt64) -> Bool {

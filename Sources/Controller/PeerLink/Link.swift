@@ -124,16 +124,15 @@ final class Link: Sendable {
                     self.receivers.stoppedPeer.current?(self.controller.id)
                 }
                 let isRefused = failure?.code == .refused(.forbidden)
-                if isRefused { self.rejected(code: failure?.headers.first(name: Refusal.header), text: "\(error)") }
+                if isRefused { self.rejected(code: failure?.headers.first(name: Refusal.header)) }
                 self.ended(nil, "cannot connect to another controller: \(error)", isRefused: isRefused)
             }
     }
 
     /// Ends this controller if the other one has answered its call with a `Refusal`.
-    func rejected(code: String?, text: String) {
-        let id = self.hello.sender
-        guard let refusal = code.map(Refusal.init(rawValue:)) ?? Refusal(olderText: text, about: id) else { return }
-        self.starts?.refuse(refusal, as: id)
+    func rejected(code: String?) {
+        guard let refusal = code.flatMap(Refusal.init(rawValue:)) else { return }
+        self.starts?.refuse(refusal, as: self.hello.sender)
     }
 
     /// Prepares a new channel: adds the handlers that exchange messages with the other controller. `isInitiator` must

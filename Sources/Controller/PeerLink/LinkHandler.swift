@@ -213,7 +213,7 @@ final class LinkHandler: ChannelInboundHandler {
             let rest = String(buffer: content)
             // A caller can be a copy, so its refusal must not end this controller. If the refusal is right, the
             // controller at the member's address repeats it when this one calls back.
-            if self.isInitiator { self.link.rejected(code: text == nil ? nil : rest, text: text ?? rest) }
+            if self.isInitiator { self.link.rejected(code: text == nil ? nil : rest) }
             self.end("another controller closed the connection: \(text ?? rest)", context)
         case .rejection where self.state == .awaitingOtherConnection:
             self.end("the caller has stopped waiting", context)

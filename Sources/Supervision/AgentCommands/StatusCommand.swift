@@ -28,9 +28,6 @@ package struct AgentStatusCommand<Address: EngineAddress>: AsyncParsableCommand 
     @concurrent package func run() async throws {
         let (report, _) = try await self.options.address.response(.report, EngineRequest())
         let status: AgentStatus = try await self.options.address.response(to: .health, name: self.name)
-        guard status.name == self.name else {
-            throw CommandError("the running agent is older than this command, and ignores the name: restart the agent")
-        }
         let rows = try (report["manifolds"]?.array ?? []).map {
             (json: $0, worker: try $0.decoded(as: WorkerList.Worker.self))
         }

@@ -52,7 +52,7 @@ package struct AccountName: Codable, Sendable, Hashable {
 
 package struct AccountDescription: Codable, Sendable, Hashable {
     package var account: String
-    /// The account's role. Release 1.0.0-rc.1 omits it in the response to a removal.
+    /// The account's role. Nil in the output of a command that did not find the account or the model.
     package var role: String?
     /// The models that the account may use. Nil for administrators, who can use all models.
     package var models: [ModelDescription]?

@@ -17,7 +17,8 @@ package struct AgentStatus: Codable, Sendable {
     package let healthy: Bool
     package let text: String
 
-    /// The worker that this status describes, or nil for the whole agent.
+    /// The worker that this status describes, or nil for the whole agent. The command `status` of release 1.0.0-rc.2
+    /// requires it.
     package let name: String?
 
     package init(healthy: Bool, text: String, name: String? = nil) {

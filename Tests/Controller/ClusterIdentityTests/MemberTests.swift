@@ -43,6 +43,6 @@ import Testing
         let stored = #"{"own": {"count": 0, "ids": []}, "peers": {}, "acknowledged": [], "refusal": "\#(text)"}"#
         try writePrivate(stored, to: file.path)
         let error = #expect(throws: IdentityError.self) { try StartHistory(path: file.path) }
-        #expect(error?.code == .refused(.outdated) && error?.message.contains("Look for a copy") == true)
+        #expect(error?.code == .refused(nil) && error?.message.contains("Look for a copy") == true)
     }
 }

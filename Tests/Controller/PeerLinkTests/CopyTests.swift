@@ -118,14 +118,12 @@ import Testing
     }
 
     @Test(
-        "the code of a rejection decides whether the controller ends, and the text only if there is no code",
+        "the code of a rejection decides whether the controller ends, and not its text",
         arguments: [
             ("any text\0copy", .copy),
             ("any text\0removed", .removed),
             ("controller 1 must not run: it is not a member of the cluster any more\0unknown", nil),
-            ("controller 1 must not run: it is not a member of the cluster any more. Disable its unit", .removed),
-            ("controller 1 must not run: its disk is an old copy, which lacks votes and leases. Empty", .outdated),
-            ("controller 3 must not run: its disk is an old copy, which lacks votes and leases", nil),
+            ("controller 1 must not run: it is not a member of the cluster any more", nil),
             ("controller 1 has not sent anything for 5 s", nil),
         ] as [(String, Refusal?)]
     )

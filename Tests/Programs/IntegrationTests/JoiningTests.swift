@@ -128,7 +128,7 @@ import Testing
             (["controller": try controller("a,b:1", peerAddress: waiting.peerAddress)], "not a valid host name"),
             (["controller": "text"], "controller"),
             (["process": "other"], "leads to another process"),
-            (["process": .null], "does not name its process"),
+            (["process": .null], "process"),
         ]
         for (change, reason) in mistakes {
             let error = await #expect(throws: RPCFailure.self, "\(change)") {

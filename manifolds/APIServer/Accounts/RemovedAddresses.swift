@@ -9,8 +9,7 @@ import HoldfastUtilities
 // The cluster records the address of each removed controller, to keep that controller from joining again when its data
 // is deleted.
 //
-// Each record is stored in the table of accounts, as a removed account with a reserved name. This format lets the
-// previous release still read the state.
+// Each record is stored in the table of accounts, as a removed account with a reserved name.
 //
 // A record has no effect while a member of the cluster has the recorded address. So it does no harm if a removal fails
 // and leaves its record behind.
