@@ -103,17 +103,8 @@ package enum RPCResult: Sendable {
     }
 }
 
-/// The spelling of a message's member names. A response uses the same spelling as its request.
-package enum RPCSpelling: Sendable, Hashable {
-    /// Names such as `request-id` and `error-code`.
-    case kebab
-    /// Names such as `RequestId` and `ErrorCode`, which old clients use.
-    case camel
-}
-
 /// A request or a response.
 package struct RPCMessage: Sendable, Hashable {
-    package var spelling = RPCSpelling.kebab
     /// The request. If this message is a response, only `request.id` is set. It is the id of the request that was
     /// answered.
     package var request = RPCRequest(id: 0, facade: "", version: 0, method: "")
@@ -128,7 +119,6 @@ package struct RPCMessage: Sendable, Hashable {
 package struct RPCMessageError: Error, Sendable, Hashable, CustomStringConvertible {
     /// The message's id, if it could be read. Without an id, the error cannot be sent as a response.
     package var id: UInt64?
-    package var spelling: RPCSpelling
     package var cause: JSONError
 
     package var description: String { self.cause.description }
@@ -146,8 +136,8 @@ extension RPCMessage {
                 try parser.read(text.span, limits: limits)
                 return .success(parser.message)
             } catch {
-                let (id, spelling) = (parser.message.request.id, parser.message.spelling)
-                return .failure(RPCMessageError(id: id == 0 ? nil : id, spelling: spelling, cause: error))
+                let id = parser.message.request.id
+                return .failure(RPCMessageError(id: id == 0 ? nil : id, cause: error))
             }
         }
         return try result.get()
@@ -162,16 +152,16 @@ private struct MessageParser {
 
         init?(_ key: String) {
             switch key {
-            case "request-id", "RequestId": self = .id
-            case "type", "Type": self = .facade
-            case "version", "Version": self = .version
-            case "id", "Id": self = .entity
-            case "request", "Request": self = .method
-            case "params", "Params": self = .params
-            case "response", "Response": self = .response
-            case "error", "Error": self = .error
-            case "error-code", "ErrorCode": self = .errorCode
-            case "error-info", "ErrorInfo": self = .errorInfo
+            case "request-id": self = .id
+            case "type": self = .facade
+            case "version": self = .version
+            case "id": self = .entity
+            case "request": self = .method
+            case "params": self = .params
+            case "response": self = .response
+            case "error": self = .error
+            case "error-code": self = .errorCode
+            case "error-info": self = .errorInfo
             default: return nil
             }
         }
@@ -216,9 +206,7 @@ private struct MessageParser {
         self.fields |= field.bit
         switch (field, value) {
         case (_, .null): break
-        case (.id, .int(let id)) where id >= 0:
-            self.message.request.id = UInt64(id)
-            self.message.spelling = key == "RequestId" ? .camel : .kebab
+        case (.id, .int(let id)) where id >= 0: self.message.request.id = UInt64(id)
         case (.version, .int(let number)) where Int32(exactly: number) != nil:
             self.message.request.version = Int(number)
         case (.facade, .string(let text)): self.message.request.facade = text
@@ -263,36 +251,31 @@ extension JSONWriter {
         self.writeStaticString("}")
     }
 
-    package mutating func writeMessage(
-        answering id: UInt64,
-        with result: Result<RPCResult, RPCFailure>,
-        spelling: RPCSpelling
-    ) {
-        let isKebab = spelling == .kebab
-        self.writeStaticString(isKebab ? "{\"request-id\":" : "{\"RequestId\":")
+    package mutating func writeMessage(answering id: UInt64, with result: Result<RPCResult, RPCFailure>) {
+        self.writeStaticString("{\"request-id\":")
         self.writeDecimal(id)
         switch result {
         case .success(let answer):
-            self.writeStaticString(isKebab ? ",\"response\":" : ",\"Response\":")
+            self.writeStaticString(",\"response\":")
             switch answer {
             case .value(let value): self.writeJSON(value.isNull ? [:] : value)
             case .text(let text): text.withUnsafeReadableBytes { self.writeBytes($0) }
             case .writing(let write): write(&self)
             }
         case .failure(let failure):
-            self.writeStaticString(isKebab ? ",\"error\":" : ",\"Error\":")
+            self.writeStaticString(",\"error\":")
             // Write a text if both the error message and the code are empty. Otherwise clients would treat the response
             // as a success.
             self.writeJSON(failure.message.isEmpty && failure.code.isEmpty ? "unknown error" : failure.message)
             if !failure.code.isEmpty {
-                self.writeStaticString(isKebab ? ",\"error-code\":" : ",\"ErrorCode\":")
+                self.writeStaticString(",\"error-code\":")
                 self.writeJSON(failure.code)
             }
             if let info = failure.info {
-                self.writeStaticString(isKebab ? ",\"error-info\":" : ",\"ErrorInfo\":")
+                self.writeStaticString(",\"error-info\":")
                 self.writeJSON(info)
             }
-            self.writeStaticString(isKebab ? ",\"response\":{}" : ",\"Response\":{}")
+            self.writeStaticString(",\"response\":{}")
         }
         self.writeStaticString("}")
     }

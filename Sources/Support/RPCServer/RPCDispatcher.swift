@@ -47,7 +47,7 @@ final class RPCDispatcher: Sendable {
             guard let id = error.id else {
                 return .invalid(WebSocketViolation(.dataInconsistentWithMessage, error.description))
             }
-            self.reply(to: id, error.spelling, bytes: bytes).fail(.notValid(error.description))
+            self.reply(to: id, bytes: bytes).fail(.notValid(error.description))
             return .answeredWithError
         }
         guard message.isRequest else {
@@ -56,7 +56,7 @@ final class RPCDispatcher: Sendable {
             )
         }
         guard !isDraining else {
-            self.reply(to: message.request.id, message.spelling, bytes: bytes).fail(.shuttingDown)
+            self.reply(to: message.request.id, bytes: bytes).fail(.shuttingDown)
             return .started
         }
         let kind = self.handler.kind(of: message.request)
@@ -68,21 +68,18 @@ final class RPCDispatcher: Sendable {
     func start(_ message: RPCMessage, as kind: RPCCallKind, bytes: Int, isAlone: Bool = true) {
         self.handler.handle(
             message.request,
-            reply: self.reply(to: message.request.id, message.spelling, kind: kind, bytes: bytes, isAlone: isAlone)
+            reply: self.reply(to: message.request.id, kind: kind, bytes: bytes, isAlone: isAlone)
         )
     }
 
     /// Creates the `RPCReply` that sends the response to the request `id`. `bytes` is the size of the request.
-    func reply(to id: UInt64, _ spelling: RPCSpelling, kind: RPCCallKind = .ordinary, bytes: Int, isAlone: Bool = true)
-        -> RPCReply
-    {
+    func reply(to id: UInt64, kind: RPCCallKind = .ordinary, bytes: Int, isAlone: Bool = true) -> RPCReply {
         RPCReply(
             to: PendingRequest(
                 responses: self.responses,
                 connection: self.connection,
                 id: id,
                 bytes: bytes,
-                spelling: spelling,
                 kind: kind,
                 isAlone: isAlone
             )
@@ -95,7 +92,6 @@ final class RPCDispatcher: Sendable {
         let connection: UInt64
         let id: UInt64
         let bytes: Int
-        let spelling: RPCSpelling
         let kind: RPCCallKind
         let isAlone: Bool
 
@@ -110,7 +106,6 @@ final class RPCDispatcher: Sendable {
                 RPCSession.Response(
                     connection: self.connection,
                     id: self.id,
-                    spelling: self.spelling,
                     requestBytes: self.bytes,
                     kind: self.kind,
                     result: result

@@ -24,7 +24,6 @@ final class RPCSession: ChannelDuplexHandler {
         var connection: UInt64
         /// The id of the request.
         var id: UInt64
-        var spelling: RPCSpelling
         /// The size of the request in bytes.
         var requestBytes: Int
         var kind: RPCCallKind
@@ -296,7 +295,7 @@ final class RPCSession: ChannelDuplexHandler {
             guard self.waitsAndScans.count < self.server.limits.concurrentWaits,
                 self.waitsAndScans.bytes < self.requestBytes
             else {
-                self.dispatcher?.reply(to: message.request.id, message.spelling, bytes: bytes).fail(.tooManyWaits)
+                self.dispatcher?.reply(to: message.request.id, bytes: bytes).fail(.tooManyWaits)
                 return
             }
             self.ordinary.add(-1, bytes: bytes)
@@ -320,7 +319,7 @@ final class RPCSession: ChannelDuplexHandler {
         while self.isWritable, let response = self.responses.popFirst() {
             var message = context.channel.allocator.buffer(capacity: 384)
             message.writeJSON {
-                $0.writeMessage(answering: response.id, with: response.result, spelling: response.spelling)
+                $0.writeMessage(answering: response.id, with: response.result)
             }
             self.responseBytes -= response.encodedBytes
             if response.kind == .ordinary {

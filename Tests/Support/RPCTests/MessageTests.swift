@@ -34,22 +34,10 @@ struct MessageTests {
         #expect(try self.parse(#"{"request-id":1,"type":"P","version":1,"request":"Ping","params":null}"#) == expected)
     }
 
-    @Test("a request in the old spelling is answered in the old spelling")
-    func camelCase() throws {
-        let message = try self.parse(#"{"RequestId":3,"Type":"F","Version":1,"Id":"","Request":"M","Params":{}}"#)
-        #expect(message.spelling == .camel)
-        #expect(message.request == RPCRequest(id: 3, facade: "F", version: 1, method: "M"))
-        var answer = ByteBuffer()
-        answer.writeJSON {
-            $0.writeMessage(answering: 3, with: .failure(RPCFailure(code: "c", message: "m")), spelling: .camel)
-        }
-        #expect(String(buffer: answer) == #"{"RequestId":3,"Error":"m","ErrorCode":"c","Response":{}}"#)
-    }
-
     @Test("a response has a result, or an error with code, details and an empty result")
     func answers() throws {
         var buffer = ByteBuffer()
-        buffer.writeJSON { $0.writeMessage(answering: 1, with: .success(.value(["a": 1])), spelling: .kebab) }
+        buffer.writeJSON { $0.writeMessage(answering: 1, with: .success(.value(["a": 1]))) }
         #expect(String(buffer: buffer) == #"{"request-id":1,"response":{"a":1}}"#)
         var message = try RPCMessage.parse(buffer, limits: .init())
         #expect(!message.isRequest && message.request.id == 1)
@@ -57,7 +45,7 @@ struct MessageTests {
 
         let failure = RPCFailure(code: "not leader", message: "no", info: ["server-id": "2"])
         buffer.clear()
-        buffer.writeJSON { $0.writeMessage(answering: 18_446, with: .failure(failure), spelling: .kebab) }
+        buffer.writeJSON { $0.writeMessage(answering: 18_446, with: .failure(failure)) }
         #expect(
             String(buffer: buffer)
                 == #"{"request-id":18446,"error":"no","error-code":"not leader","error-info":{"server-id":"2"},"response":{}}"#
@@ -70,7 +58,7 @@ struct MessageTests {
     @Test("a response without a result has an empty object")
     func emptyAnswer() {
         var buffer = ByteBuffer()
-        buffer.writeJSON { $0.writeMessage(answering: 1, with: .success(.value(.null)), spelling: .kebab) }
+        buffer.writeJSON { $0.writeMessage(answering: 1, with: .success(.value(.null))) }
         #expect(String(buffer: buffer) == #"{"request-id":1,"response":{}}"#)
     }
 
@@ -113,8 +101,8 @@ struct MessageTests {
     func writtenAnswer() throws {
         var buffer = ByteBuffer()
         let answer = RPCResult.writing { $0.writeString(#"{"a":1}"#) }
-        buffer.writeJSON { $0.writeMessage(answering: 1, with: .success(answer), spelling: .camel) }
-        #expect(String(buffer: buffer) == #"{"RequestId":1,"Response":{"a":1}}"#)
+        buffer.writeJSON { $0.writeMessage(answering: 1, with: .success(answer)) }
+        #expect(String(buffer: buffer) == #"{"request-id":1,"response":{"a":1}}"#)
         #expect(try answer.value == ["a": 1])
     }
 

@@ -65,7 +65,7 @@ import HoldfastUtilities
                 for response in responses {
                     var text = ByteBuffer()
                     text.writeJSON {
-                        $0.writeMessage(answering: response.id, with: response.result, spelling: response.spelling)
+                        $0.writeMessage(answering: response.id, with: response.result)
                     }
                     precondition((try? JSONValue.parse(text)) != nil, "a response is not valid JSON")
                     answered.signal()
