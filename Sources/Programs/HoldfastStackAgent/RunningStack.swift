@@ -35,7 +35,7 @@ struct RunningStack: Supervised {
         if let state { try await ProcessLock.acquire(stateDirectory: state) }
         let metrics = try AgentMetrics(listen: command.listen.address)
         let settings =
-            try process.start(version: programVersion, path: command.files.config.path) as LoadedSettings<NoSettings>
+            try process.start(version: programVersion, path: StackOptions.settingsFile) as LoadedSettings<NoSettings>
         (self.command, self.process, self.location) = (command, process, location)
         self.progress = Locked(StackProgress(logger: process.logger))
         self.stack = Stack(source, selection: command.selection)
@@ -84,7 +84,7 @@ struct RunningStack: Supervised {
     }
 
     func reload() async throws -> String {
-        let summary = try await self.configured.reload(in: self.process, path: self.command.files.config.path)
+        let summary = try await self.configured.reload(in: self.process, path: StackOptions.settingsFile)
         self.stack.commit(logger: self.process.logger)
         return summary
     }

@@ -42,7 +42,7 @@ struct CheckStack: AsyncParsableCommand {
     @concurrent func run() async throws {
         try await ConfiguredEngine.check(
             agent: HoldfastAgent.name,
-            path: self.files.config.path,
+            path: StackOptions.settingsFile,
             showsValues: self.show
         ) {
             let source = try self.files.source()
@@ -77,10 +77,7 @@ struct PrintUnit: ParsableCommand {
         }
         try self.unit.print(
             agent: HoldfastAgent.name,
-            paths: [
-                ("--config", self.files.config.file), ("--plugins", self.files.plugins),
-                ("--file", self.files.stackFile?.path),
-            ],
+            paths: [("--plugins", self.files.plugins), ("--file", self.files.stackFile?.path)],
             listen: self.listen,
             credentials: self.credentials
         )

@@ -12,7 +12,6 @@ struct StackOptions: ParsableArguments, Sendable {
     static let serviceFolder = "/etc/holdfast-agent"
     private static let defaultNames = [ProgramFiles.stackName, "holdfast.yml"]
 
-    @OptionGroup(visibility: .hidden) var config: ConfigOption<StackUnit>
     @Option(
         help: ArgumentHelp(
             "Run the programs that the files in this directory declare, such as NAME.holdfast.yaml.",
@@ -34,6 +33,9 @@ struct StackOptions: ParsableArguments, Sendable {
     }
 
     static func isServiceFolder(_ path: String) -> Bool { realPath(of: path) == realPath(of: Self.serviceFolder) }
+
+    /// The file with the settings of the agent itself, if there is one.
+    static var settingsFile: String? { ConfigOption<StackUnit>.defaultPath }
 
     /// Whether this process is the systemd service.
     static var isService: Bool { serviceDirectory("RUNTIME_DIRECTORY", of: HoldfastAgent.name) != nil }

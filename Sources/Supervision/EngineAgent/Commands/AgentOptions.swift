@@ -50,7 +50,9 @@ package struct ConfigOption<Unit: JournalUnit>: ParsableArguments, Sendable {
 
     package init() {}
 
-    package var path: String? { self.file ?? ["/etc/\(Unit.program).json"].first { access($0, F_OK) == 0 } }
+    package static var defaultPath: String? { ["/etc/\(Unit.program).json"].first { access($0, F_OK) == 0 } }
+
+    package var path: String? { self.file ?? Self.defaultPath }
 }
 
 package struct StateOption: ParsableArguments, Sendable {
