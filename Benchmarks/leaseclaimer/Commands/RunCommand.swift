@@ -53,7 +53,7 @@ struct RunCommand: AsyncParsableCommand {
         do {
             Interruption.handleSignals()
             let options = self.options()
-            let showsProgress = Terminal.isStandardErrorTerminal
+            let showsProgress = isatty(STDERR_FILENO) == 1
             let progress = { @Sendable (second: LoadResult.Second) in
                 if showsProgress { Terminal.write(Self.clearLine + second.progressLine, toStandardError: true) }
             }

@@ -12,9 +12,6 @@ package protocol EngineAccess: Sendable {
     func call(_ method: String, parameters: [UInt8]) async throws(EngineAccessError) -> [UInt8]
 }
 
-/// The commands of `EngineAccess` that change a worker. They are audit events.
-package let engineChanges = ["Fail", "Bounce", "Park", "Resume"]
-
 /// The error of a command that failed.
 package struct EngineAccessError: Error, Sendable, Hashable, CustomStringConvertible {
     /// The error code that API clients receive: `not found`, `not valid`, `forbidden`, `not implemented` or

@@ -5,9 +5,6 @@ import HoldfastUtilities
 package enum Terminal {
     private static let (bold, regular) = ("\u{1B}[1m", "\u{1B}[0m")
 
-    /// Whether standard error is a terminal.
-    package static var isStandardErrorTerminal: Bool { isatty(STDERR_FILENO) == 1 }
-
     /// Whether to print bold text. True if standard output is a terminal and the environment variable `NO_COLOR` is
     /// unset or empty (see https://no-color.org).
     private static var hasStyles: Bool {

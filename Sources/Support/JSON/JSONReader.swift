@@ -1,10 +1,5 @@
-/// Reads one JSON text from its bytes, in a single pass. There are two groups of methods:
-///
-/// - `value()`, `enterObject()`, `key()` and `moveToNextMember()` can read all values. If the text is not valid, they
-///   throw an error that describes the problem.
-/// - `plainString()`, `plainKey()` and `wholeNumber()` are faster, because they allocate no memory. But they can read
-///   only simple values, for example strings without escapes. For all other values, they return `nil`. Then read the
-///   whole text again with the methods of the first group.
+/// Reads one JSON text from its bytes, in a single pass. If the text is not valid, the methods throw an error that
+/// describes the problem.
 ///
 /// The reader stores only its position, because a structure that stores a `Span` needs an experimental feature of
 /// Swift. Pass the same bytes to each method. The span checks each index, so a fault in this code cannot read other
@@ -39,17 +34,6 @@
         return true
     }
 
-    /// Skips `text` if exactly these bytes come next. Returns whether they were skipped.
-    @inlinable @inline(__always)
-    package mutating func skip(exactly text: StaticString, in bytes: Span<UInt8>) -> Bool {
-        let end = self.index + text.utf8CodeUnitCount
-        guard end <= bytes.count, bytes.extracting(self.index..<end).equals(text) else {
-            return false
-        }
-        self.index = end
-        return true
-    }
-
     /// Skips white space. Returns whether the reader is then at the end of the text.
     package mutating func isAtEnd(in bytes: Span<UInt8>) -> Bool {
         self.skipWhiteSpace(in: bytes)
@@ -66,14 +50,6 @@
         guard self.isNext(UInt8(ascii: "\""), in: bytes) else { return nil }
         self.index += 1
         return first..<self.index - 1
-    }
-
-    /// Reads a key of printable ASCII characters without escapes, and the colon after it. Returns the range of the key,
-    /// or `nil` for everything else.
-    @inlinable @inline(__always)
-    package mutating func plainKey(in bytes: Span<UInt8>) -> Range<Int>? {
-        guard let key = self.plainString(in: bytes), self.skip(UInt8(ascii: ":"), in: bytes) else { return nil }
-        return key
     }
 
     /// Reads an integer that is not negative and has at most 18 digits. Returns `nil` for everything else.
@@ -365,17 +341,6 @@
 }
 
 extension Span<UInt8> {
-    /// Whether the span contains exactly the UTF-8 bytes of `text`.
-    @inlinable @inline(__always)
-    package func equals(_ text: StaticString) -> Bool {
-        guard self.count == text.utf8CodeUnitCount else { return false }
-        // Compare all bytes instead of returning at the first difference. The compiler can then compare a short
-        // constant text in a few instructions.
-        var difference: UInt8 = 0
-        for index in self.indices { difference |= self[index] ^ text.utf8Start[index] }
-        return difference == 0
-    }
-
     /// Decodes a part of the span as UTF-8.
     package func text(at range: Range<Int>) -> String {
         self.extracting(range).withUnsafeBufferPointer { String(decoding: $0, as: UTF8.self) }

@@ -9,17 +9,6 @@ import Testing
 @Suite("JSON")
 struct JSONTests {
     @Test(
-        "an expected text is skipped completely or not at all",
-        arguments: [("[1,", 3), ("[1,2", 3), ("[1", 0), ("[2,", 0), (" [1,", 0)]
-    )
-    func exactText(text: String, skipped: Int) {
-        let bytes = Array(text.utf8)
-        var reader = JSONReader()
-        let isSkipped = reader.skip(exactly: "[1,", in: bytes.span)
-        #expect(isSkipped == (skipped > 0) && reader.index == skipped)
-    }
-
-    @Test(
         "a valid text is read and written in its shortest form",
         arguments: [
             ("null", "null"), (" true ", "true"), ("false", "false"), ("0", "0"), ("-0", "0"), ("-12", "-12"),
