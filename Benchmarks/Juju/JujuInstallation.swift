@@ -134,7 +134,7 @@ private struct Unit: Sendable {
     let model: String
     let application: String
     let number: Int
-    let token = (0..<64).map { _ in String(Int.random(in: 0..<16), radix: 16) }.joined()
+    let token = Hexadecimal.random(byteCount: 32)
 
     var tag: String { "unit-\(self.application)-\(self.number)" }
 

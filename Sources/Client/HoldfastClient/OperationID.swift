@@ -37,10 +37,7 @@ public struct OperationID: Sendable, CustomStringConvertible {
         let now = ContinuousClock.now
         let (high, low) = Self.generator.withLock { $0.next(now: now) }
         self.text = String(unsafeUninitializedCapacity: 32) { text in
-            for index in 0..<32 {
-                let digit = UInt8((index < 16 ? high : low) >> (60 - index % 16 * 4) & 0xF)
-                text[index] = digit < 10 ? UInt8(ascii: "0") + digit : UInt8(ascii: "a") + digit - 10
-            }
+            Hexadecimal.write(high: high, low: low, to: text)
             return 32
         }
         self.created = now

@@ -74,17 +74,10 @@ package struct Account: Sendable, Hashable, Codable {
     var isValid: Bool { self.name.contains("-") && self.tokenHash.wholeMatch(of: /[0-9a-f]{64}/) != nil }
 
     /// Returns a new login token with 256 random bits.
-    package static func randomToken() -> String {
-        var generator = SystemRandomNumberGenerator()
-        return hexadecimal((0..<32).map { _ in UInt8.random(in: .min ... .max, using: &generator) })
-    }
+    package static func randomToken() -> String { Hexadecimal.random(byteCount: 32) }
 
     /// Returns the SHA-256 hash of a token. A fast hash is sufficient, because tokens are random and cannot be guessed.
-    package static func hash(of token: String) -> String { hexadecimal(sha256(token)) }
-}
-
-func hexadecimal(_ bytes: [UInt8]) -> String {
-    bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+    package static func hash(of token: String) -> String { Hexadecimal.text(sha256(token)) }
 }
 
 /// The controllers and accounts of a cluster. Each controller has a copy in the file `cluster.json`.

@@ -1,5 +1,6 @@
 import FoundationEssentials
 import HoldfastCOpenSSL
+import HoldfastUtilities
 
 /// Thrown if a call of an OpenSSL function fails.
 struct OpenSSLError: Error {
@@ -113,7 +114,7 @@ final class Certificate {
     var fingerprint: String {
         var digest = [UInt8](repeating: 0, count: 32)
         X509_digest(self.pointer, EVP_sha256(), &digest, nil)
-        return hexadecimal(digest)
+        return Hexadecimal.text(digest)
     }
 
     func isSigned(by authority: Certificate) -> Bool {

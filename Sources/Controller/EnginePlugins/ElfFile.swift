@@ -1,5 +1,6 @@
 import Glibc
 import HoldfastCElf
+import HoldfastUtilities
 
 /// An object file that libelf reads without loading it. Use it from one thread.
 final class ElfFile {
@@ -63,9 +64,7 @@ final class ElfFile {
             while case let next = gelf_getnote(data, offset, &note, &name, &content), next > 0 {
                 offset = next
                 guard note.n_type == NT_GNU_BUILD_ID, bytes[name...].starts(with: "GNU\0".utf8) else { continue }
-                return bytes[content...].prefix(Int(note.n_descsz)).map {
-                    String($0 >> 4, radix: 16) + String($0 & 15, radix: 16)
-                }.joined()
+                return Hexadecimal.text(bytes[content...].prefix(Int(note.n_descsz)))
             }
         }
         return nil

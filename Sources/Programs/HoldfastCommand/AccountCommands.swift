@@ -6,6 +6,7 @@ import HoldfastClient
 import HoldfastCommandLineSupport
 import HoldfastJSON
 import HoldfastRPC
+import HoldfastUtilities
 
 struct AccountCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -57,9 +58,7 @@ struct NewTokenOptions: ParsableArguments {
                 saved?.model
             }
         var new = own
-        new.token =
-            try self.tokenFile.map(Self.readToken)
-            ?? (0..<64).map { _ in String(Int.random(in: 0..<16), radix: 16) }.joined()
+        new.token = try self.tokenFile.map(Self.readToken) ?? Hexadecimal.random(byteCount: 32)
         func send(_ token: String, as configuration: ClientConfiguration) async throws -> AccountDescription {
             guard var declaration else {
                 let milliseconds = keepOld.map { UInt64(clamping: $0.milliseconds) }

@@ -1,3 +1,4 @@
+import HoldfastUtilities
 package import NIOCore
 
 /// Appends JSON text to a `ByteBuffer`. To get a writer, call `ByteBuffer.writeJSON(with:)`.
@@ -110,7 +111,7 @@ package import NIOCore
         case 0x0a: self.writeStaticString("n")
         case 0x0c: self.writeStaticString("f")
         case 0x0d: self.writeStaticString("r")
-        case 0..<0x20: self.writeString((byte < 0x10 ? "u000" : "u00") + String(byte, radix: 16))
+        case 0..<0x20: self.writeString("u00" + Hexadecimal.text([byte]))
         default: self.writeString(String(Unicode.Scalar(byte)))
         }
     }

@@ -25,7 +25,7 @@ package enum KnownSecrets {
             if character.isASCII, character.isLetter || character.isNumber || "-._~".contains(character) {
                 return "\(character)"
             }
-            return character.utf8.map { ($0 < 16 ? "%0" : "%") + String($0, radix: 16, uppercase: true) }.joined()
+            return character.utf8.map { "%" + Hexadecimal.text([$0]).uppercased() }.joined()
         }.joined()
     }
 

@@ -2,6 +2,7 @@ import HoldfastJSON
 import HoldfastLeases
 import HoldfastRPC
 import HoldfastResources
+import HoldfastUtilities
 import Synchronization
 
 /// Generates the ids of operations that one client sent without an id. Thread-safe.
@@ -52,13 +53,8 @@ extension OperationID {
 extension JSONWriter {
     /// Appends an id as 32 hexadecimal digits in lower case.
     mutating func writeHexadecimal(_ id: OperationID) {
-        withUnsafeTemporaryAllocation(byteCount: 32, alignment: 1) { bytes in
-            let digits = ("0123456789abcdef" as StaticString).utf8Start
-            for position in 0..<16 {
-                let shift = UInt64(truncatingIfNeeded: 60 - 4 * position)
-                bytes[position] = digits[Int(id.high &>> shift & 15)]
-                bytes[position + 16] = digits[Int(id.low &>> shift & 15)]
-            }
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 32) { bytes in
+            Hexadecimal.write(high: id.high, low: id.low, to: bytes)
             self.writeBytes(UnsafeRawBufferPointer(bytes))
         }
     }

@@ -34,7 +34,7 @@ extension String {
             case "$": "$$"
             case "\\", "\"": "\\\(scalar)"
             case _ where scalar.properties.generalCategory == .control:
-                String(scalar).utf8.map { "\\x\($0 < 16 ? "0" : "")\(String($0, radix: 16))" }.joined()
+                String(scalar).utf8.map { "\\x" + Hexadecimal.text([$0]) }.joined()
             default: String(scalar)
             }
         }.joined()
