@@ -228,7 +228,7 @@ public final class ControllerConnection: Sendable {
 
     private static func adding(_ wait: Duration, to params: consuming JSONObject) -> JSONValue {
         // Send only time limits that every method accepts: 1 ms to 60 s.
-        params.append("timeout-ms", .int(min(max(wait.clampedMilliseconds, 1), 60_000)))
+        params.append("timeout-ms", .int(min(max(wait.wholeMilliseconds, 1), 60_000)))
         return .object(params)
     }
 

@@ -1,6 +1,7 @@
 import HoldfastAPIMessages
 import HoldfastJSON
 import HoldfastRPC
+import HoldfastUtilities
 
 /// A request to claim a lease, or to extend it.
 public struct ClaimRequest: Sendable, Hashable {
@@ -159,7 +160,7 @@ extension ClaimRequest: LeaseRequest {
         let isClaim = method == "Claim"
         return self.lease.json([
             "holder": .string(self.holder), "instance": .shownPart(of: self.instance),
-            "duration-ms": self.isInSession ? nil : .int(self.duration.clampedMilliseconds),
+            "duration-ms": self.isInSession ? nil : .int(max(self.duration.wholeMilliseconds, 0)),
             "token": .token(isClaim ? self.standbyToken : self.token), "session": self.isInSession ? true : nil,
             "priority": isClaim ? self.priority.map { .int(Int64($0)) } : nil,
             "hand-over": isClaim && self.requestsHandover ? true : nil,

@@ -88,7 +88,7 @@ public struct OperationID: Sendable, CustomStringConvertible {
             if case .chosen(let chosen) = limit { return chosen }
             // Choose a limit at most 90 s after the estimated global time. Controllers reject a limit that is more than
             // two minutes after the actual global time, and the estimate can be too high.
-            let span = min(timeout + .seconds(5), .seconds(90)).clampedMilliseconds
+            let span = max(min(timeout + .seconds(5), .seconds(90)).wholeMilliseconds, 0)
             let chosen = now.estimate().flatMap { now -> Int64? in
                 let (sum, isTooLarge) = now.addingReportingOverflow(span)
                 return isTooLarge ? nil : sum
@@ -142,7 +142,9 @@ final class GlobalTimeEstimate: Sendable {
     /// The estimated time, or `nil` if no controller has sent the time yet.
     func estimate(at now: ContinuousClock.Instant = .now) -> Int64? {
         self.last.withLock { $0 }.map { last in
-            let (sum, isTooLarge) = last.milliseconds.addingReportingOverflow((now - last.at).clampedMilliseconds)
+            let (sum, isTooLarge) = last.milliseconds.addingReportingOverflow(
+                max(now - last.at, .zero).wholeMilliseconds
+            )
             return isTooLarge ? .max : sum
         }
     }
@@ -150,15 +152,5 @@ final class GlobalTimeEstimate: Sendable {
     /// Whether the last update from a controller is more than 30 s old. False if there was no update yet.
     func isOutdated(at now: ContinuousClock.Instant = .now) -> Bool {
         self.last.withLock { $0 }.map { now - $0.at > .seconds(30) } ?? false
-    }
-}
-
-extension Duration {
-    /// The duration in whole milliseconds, rounded down. 0 for a negative duration.
-    package var clampedMilliseconds: Int64 {
-        guard self > .zero else { return 0 }
-        let (seconds, attoseconds) = self.components
-        let (milliseconds, isTooLarge) = seconds.multipliedReportingOverflow(by: 1_000)
-        return isTooLarge ? .max : milliseconds + attoseconds / 1_000_000_000_000_000
     }
 }

@@ -156,7 +156,7 @@ struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations, OperationSen
         switch request {
         case .claim(let claim), .extend(let claim):
             let (holder, milliseconds) = (
-                Holder(claim.holder, instance: claim.instance), UInt64(claim.duration.clampedMilliseconds)
+                Holder(claim.holder, instance: claim.instance), UInt64(clamping: claim.duration.wholeMilliseconds)
             )
             if case .extend = request { return .extend(key, holder: holder, milliseconds: milliseconds) }
             guard let priority = claim.priority else { return .claim(key, holder: holder, milliseconds: milliseconds) }

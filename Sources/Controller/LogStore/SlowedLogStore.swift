@@ -1,5 +1,6 @@
 import Glibc
 package import HoldfastConsensus
+import HoldfastUtilities
 
 /// A log store that simulates a slower disk. Each write that appends entries takes at least the time `shortest`.
 ///
@@ -36,8 +37,7 @@ package final class SlowedLogStore: LogStore {
 
     private static func sleep(for duration: Duration) {
         guard duration > .zero else { return }
-        let (seconds, attoseconds) = duration.components
-        var left = timespec(tv_sec: Int(seconds), tv_nsec: Int(attoseconds / 1_000_000_000))
+        var left = makeTimespec(duration)
         var rest = timespec()
         while nanosleep(&left, &rest) != 0, errno == EINTR { left = rest }
     }

@@ -1,3 +1,5 @@
+import HoldfastUtilities
+
 /// A point in global time, which is the cluster's clock for leases. It is counted in milliseconds, and was 0 when the
 /// cluster was created.
 ///
@@ -57,8 +59,7 @@ package struct ClockBase: Hashable, Sendable {
     /// Returns the global time to write into a log entry that is proposed at `now`, a time of the controller's own
     /// clock. The result is rounded down to whole milliseconds.
     package func globalTime(at now: Duration) -> GlobalTime {
-        let (seconds, attoseconds) = max(.zero, now - self.start).components
-        let passed = UInt64(seconds) * 1_000 + UInt64(attoseconds / 1_000_000_000_000_000)
+        let passed = UInt64(clamping: (now - self.start).wholeMilliseconds)
         return self.globalTime.advanced(byMilliseconds: passed)
     }
 }

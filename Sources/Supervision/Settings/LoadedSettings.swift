@@ -206,7 +206,7 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
 
     private static func describe(_ value: Any) -> String {
         switch value {
-        case let duration as Duration: DurationArgument(milliseconds: Int64(duration.inMilliseconds)).text
+        case let duration as Duration: DurationArgument(milliseconds: duration.wholeMilliseconds).text
         case let text as String: JSONValue.string(text).description
         case let choice as any RawRepresentable: "\(choice.rawValue)"
         default: "\(value)"

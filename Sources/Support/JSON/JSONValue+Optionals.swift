@@ -1,9 +1,8 @@
+import HoldfastUtilities
+
 extension JSONValue {
     package static func milliseconds(_ duration: Duration?) -> JSONValue? {
-        duration.map { duration in
-            let (seconds, attoseconds) = duration.components
-            return .int(seconds * 1_000 + attoseconds / 1_000_000_000_000_000)
-        }
+        duration.map { .int($0.wholeMilliseconds) }
     }
 
     package static func number(_ number: UInt64?) -> JSONValue? { number.map { .int(Int64(clamping: $0)) } }

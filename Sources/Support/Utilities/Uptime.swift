@@ -7,11 +7,9 @@ extension Duration {
     /// Returns the time since this machine booted.
     package static func sinceBoot() -> Duration { readClock(clockSinceBoot) }
 
-    /// This duration in whole milliseconds, rounded towards zero.
-    package var wholeMilliseconds: Int64 {
-        let (seconds, attoseconds) = self.components
-        return seconds * 1_000 + attoseconds / 1_000_000_000_000_000
-    }
+    /// This duration in whole milliseconds, rounded towards zero. Stays at the limits of `Int64` instead of
+    /// overflowing.
+    package var wholeMilliseconds: Int64 { Int64(clamping: self.attoseconds / 1_000_000_000_000_000) }
 
     package var inSeconds: Double {
         let (seconds, attoseconds) = self.components

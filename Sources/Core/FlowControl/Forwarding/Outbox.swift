@@ -198,7 +198,7 @@ package struct Outbox: Sendable {
         // Within each account, send renewals first, ordered by the expiry of their lease. A renewal that the holder has
         // sent early waits in the low-priority queue for claims, but still goes before the claims there.
         let isRenewal = entry.assessment.operationClass == .extend
-        let expiry = isRenewal ? (call.added + (entry.leaseLeft ?? .zero)).inSeconds : .infinity
+        let expiry = isRenewal ? (call.added + (entry.leaseLeft ?? .zero)).approximateSeconds : .infinity
         self.waiting[entry.rank.rawValue].insert(
             call.ticket(position).number,
             account: call.request.account,

@@ -109,7 +109,7 @@ extension OperationScheduler {
 
     func load(now: Duration) -> OperationLoad {
         var load = OperationLoad(durationPercent: UInt16(self.extensionControl.durationPercent))
-        if self.count == 0, now.inSeconds - self.throughput.lastBatch > self.throughput.observationInterval {
+        if self.count == 0, now.approximateSeconds - self.throughput.lastBatch > self.throughput.observationInterval {
             return load
         }
         load.admittedBuckets = self.extensionControl.admittedBuckets

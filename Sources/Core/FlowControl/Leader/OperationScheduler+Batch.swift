@@ -36,7 +36,7 @@ extension OperationScheduler {
     ) {
         self.batch.removeAll(keepingCapacity: true)
         guard self.count > 0 else { return }
-        self.throughput.batchStarted(at: now.inSeconds)
+        self.throughput.batchStarted(at: now.approximateSeconds)
         self.rejectExpired(now: now)
         var size = BatchSize(limit: max(limit, 1), byteLimit: byteLimit)
 

@@ -134,7 +134,7 @@ import HoldfastLeases
 
     /// Rejects all operations whose deadline has passed.
     @usableFromInline mutating func rejectExpired(now: Duration) {
-        self.now = now.inSeconds
+        self.now = now.approximateSeconds
         guard self.earliestDeadline <= self.now else { return }
         self.reject(self.slots.expired(at: self.now), .expired)
         self.earliestDeadline = self.slots.earliestDeadline
@@ -170,7 +170,7 @@ import HoldfastLeases
     /// Sets the current time and updates the overload control, which can reject queued operations. Call this before
     /// `accept`.
     @usableFromInline mutating func advance(to now: Duration) {
-        self.now = now.inSeconds
+        self.now = now.approximateSeconds
         self.results.removeExpired(now: self.now)
         let idleTime = self.now - self.throughput.lastBatch
         if self.count == 0, idleTime > self.throughput.observationInterval {

@@ -19,14 +19,14 @@ package import HoldfastLeases
         self.assessment = assessment
         self.account = account
         self.sheddingBucket = sheddingBucket
-        self.deadline = deadline.inSeconds
+        self.deadline = deadline.approximateSeconds
     }
 }
 
 extension Duration {
     /// This duration in seconds, with a precision of about a nanosecond.
-    var inSeconds: Double {
-        // Do not use `components`, because it divides 128-bit numbers. That would take longer than all other steps of
+    var approximateSeconds: Double {
+        // Do not use `inSeconds`, because it divides 128-bit numbers. That would take longer than all other steps of
         // adding an operation to the queue.
         Double(Int64(clamping: self.attoseconds >> 30)) * (0x1p30 * 1e-18)
     }

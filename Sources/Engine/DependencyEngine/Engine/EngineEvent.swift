@@ -1,3 +1,4 @@
+import HoldfastUtilities
 import Logging
 
 /// Something that happened to a manifold or to the engine, for example a start or a failure. `Engine.observe()` returns
@@ -94,7 +95,7 @@ extension EngineEvent {
             metadata["error"] = "\(error)"
             text += ": \(error)"
         }
-        if let retryIn = self.retryIn?.inMilliseconds {
+        if let retryIn = self.retryIn?.wholeMilliseconds {
             metadata["retry-in-ms"] = "\(retryIn)"
             text += " (next attempt in \(retryIn) ms)"
         }

@@ -169,6 +169,4 @@ extension RestartPolicy {
 extension Duration {
     /// The longest delay that the engine uses, 100 years. Much longer delays could cause an overflow.
     static let longestDelay = Duration.seconds(3_155_760_000)
-
-    package var inMilliseconds: Int { Int(clamping: self.attoseconds / 1_000_000_000_000_000) }
 }

@@ -46,7 +46,7 @@ extension EngineMachine {
             lastError: self.lastError(id, now: now),
             retryInMilliseconds: self.retryIn(id, now: now),
             readyForMilliseconds: self.nodes[id].isReady
-                ? self.nodes[id].readySince.map { max(now - $0, .zero).inMilliseconds } : nil,
+                ? self.nodes[id].readySince.map { Int(max(now - $0, .zero).wholeMilliseconds) } : nil,
             abandoned: self.nodes[id].abandonedCount,
             declaredAt: manifold?.site,
             origin: manifold.map { $0.value.origin ?? "built in" },
@@ -110,7 +110,7 @@ extension EngineMachine {
     /// The time until the next attempt to start, in milliseconds. It is rounded up, so that the attempt is never later
     /// than reported.
     func retryIn(_ id: ManifoldID, now: Duration) -> Int? {
-        self.nodes[id].retryAt.map { (max($0 - now, .zero) + .nanoseconds(999_999)).inMilliseconds }
+        self.nodes[id].retryAt.map { Int((max($0 - now, .zero) + .nanoseconds(999_999)).wholeMilliseconds) }
     }
 
     /// Explains why a manifold is not ready, and mentions its abandoned workers. Nil if there is nothing to report.

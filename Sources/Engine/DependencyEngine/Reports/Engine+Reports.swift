@@ -200,7 +200,7 @@ extension EngineRunner {
             guard let id = self.machine.ids[manifold.name] else { continue }
             report.manifolds[index].stopError = self.machine.nodes[id].stopError
             report.manifolds[index].unchangedForMilliseconds = self.machine.history[id].lastTransition.map {
-                max(now - $0, .zero).inMilliseconds
+                Int(max(now - $0, .zero).wholeMilliseconds)
             }
         }
         return (report, self.slots.compactMap(\.handle).map { ($0.log.manifold, $0) })

@@ -236,8 +236,8 @@ struct FlightLine: Sendable {
     /// time passed from then until the failure.
     func write(to handler: some LogHandler, before failure: Duration) {
         let times: Logger.Metadata = [
-            "recorded-at-ms": "\(self.at.inMilliseconds)",
-            "before-failure-ms": "\((failure - self.at).inMilliseconds)",
+            "recorded-at-ms": "\(self.at.wholeMilliseconds)",
+            "before-failure-ms": "\((failure - self.at).wholeMilliseconds)",
         ]
         handler.log(event: self.adding(times).event)
     }

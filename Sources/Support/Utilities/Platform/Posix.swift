@@ -1,9 +1,9 @@
 // The calls of the C library that are the same on all systems. `Linux.swift` and `MacOS.swift` declare the rest.
 
 #if os(Linux)
-    import Glibc
+    package import Glibc
 #else
-    import Darwin
+    package import Darwin
 #endif
 
 // MARK: Clocks and locks
@@ -14,7 +14,7 @@ func readClock(_ clock: clockid_t) -> Duration {
     return .seconds(time.tv_sec) + .nanoseconds(time.tv_nsec)
 }
 
-func makeTimespec(_ duration: Duration) -> timespec {
+package func makeTimespec(_ duration: Duration) -> timespec {
     let (seconds, attoseconds) = duration.components
     return timespec(tv_sec: Int(seconds), tv_nsec: Int(attoseconds / 1_000_000_000))
 }
