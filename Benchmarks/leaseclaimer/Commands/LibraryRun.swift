@@ -72,8 +72,8 @@ struct LibraryRun: Sendable {
 
     // MARK: Contenders
 
-    /// Starts an unstructured task for each contender. A task group would need minutes to end, because Swift searches
-    /// the list of all children each time a child ends.
+    /// Starts an unstructured task for each contender. A task group would need minutes to end, because Swift 6.3.1
+    /// searches the list of all children each time a child ends.
     private func startContenders(from start: Instant) async throws {
         for lease in 0..<self.options.leases {
             let begin =

@@ -8,7 +8,7 @@ import NIOPosix
 ///
 /// A program can occupy all of Swift's threads and SwiftNIO's shared event loops, for example with long computations.
 /// The client must still meet its deadlines, so it runs on a thread of its own. It also avoids `Task.sleep`, which
-/// needs Swift's threads; see `findings/task-sleep-needs-global-pool.sh`.
+/// needs one of Swift's threads to wake a task, even a task with an executor of its own (Swift 6.3.1).
 final class ClientLoop: TaskExecutor {
     private static let all = Locked<(loops: [ClientLoop], turn: Int)>(([], 0))
     /// The loop whose timers cancel a program's work when its lease is about to expire. This loop sends no requests, so

@@ -18,7 +18,7 @@
 #include <unistd.h>
 
 /* With PrivatePIDs=yes, systemd 257 addresses its variables to the id that process 1 has outside its namespace. The priority runs this
-   before other constructors. See findings/systemd-257-sandbox.sh. */
+   before other constructors. Otherwise sd_watchdog_enabled(3) finds no watchdog, and systemd kills the service. */
 __attribute__((constructor(101))) static void correct_process_ids(void) {
     const char *outer = getenv("SYSTEMD_EXEC_PID");
     if (getpid() != 1 || !outer) return;

@@ -93,6 +93,7 @@ class DashboardTests(unittest.TestCase):
     def test_a_wrong_clock_is_named_and_each_alarm_is_in_the_guide(self):
         self.log_in()
         self.cluster.kill(3)
+        # With libfaketime 0.9.10 in LD_PRELOAD instead of this command, a program of Swift 6.3.1 loses its arguments.
         self.cluster.start(3, "faketime", "-m", "--exclude-monotonic", "-f", "+3h")
         self.page.expect("The clock of controller 3 is 3 hours ahead")
         link = eventually(lambda: self.page.find(".alarm[data-key^=ClockWrong] a:last-child").get_attribute("href"), lambda: "the alarm has no link")

@@ -12,7 +12,7 @@ await '[ $(show NRestarts holdfast-agent) = 1 ] && systemctl is-active holdfast-
 systemctl stop holdfast-agent
 [ $(show Result holdfast-agent) = success ]
 # systemd 257 decides at each start, by a race, whether it will wait for the agent at the stop. So try several times.
-# See findings/systemd-257-private-pids-stop.sh.
+# If it does not wait, SIGKILL follows SIGTERM at once with KillMode=mixed (45 of 50 stops with 257.13). systemd 262 always waits.
 program web 'trap "sleep 0.2; touch /run/stopped; exit" TERM; touch /run/started; sleep 999 & wait' '"essential": true'
 for _ in {1..10}; do
     systemctl start holdfast-agent

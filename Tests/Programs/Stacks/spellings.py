@@ -143,8 +143,7 @@ with contextlib.ExitStack() as cleanup:
             for place in "pipe", "terminal", "background-job":
                 base = top / f"{supervisor.__name__}-{stop}-in-a-{place}"
                 rows = [(base / f"row{number}", row) for number, row in enumerate(TABLE) if stop in row.signals]
-                # `lease run` passes its terminal on, and uv then forwards no SIGINT; see
-                # findings/uv-keeps-sigint-in-a-terminal.sh.
+                # `lease run` passes its terminal on, and uv 0.14.0 forwards no SIGINT if its input is a terminal.
                 if (supervisor, stop, place) == (under_lease_run, "SIGINT", "terminal"): rows = [each for each in rows if each[1].command != "uv run --no-project ./server"]
                 for folder, _ in rows:
                     for name, content in FILES.items():

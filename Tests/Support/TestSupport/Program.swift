@@ -30,7 +30,7 @@ package func run(_ executable: URL, _ arguments: [String], environment: [String:
         process.terminationHandler = { _ in end.resume() }
         do { try process.run() } catch { end.resume(throwing: error) }
     }
-    // `Data(contentsOf:)` leaks memory if the file is empty; see findings/reading-an-empty-file-leaks.sh.
+    // `Data(contentsOf:)` leaks 4 kB if the file is empty (Swift 6.3.1). `FileHandle` does not.
     let texts = try files.map {
         String(decoding: try FileHandle(forReadingFrom: $0).readToEnd() ?? Data(), as: UTF8.self)
     }

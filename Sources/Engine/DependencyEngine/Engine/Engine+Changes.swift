@@ -56,8 +56,9 @@ extension Engine {
         )
     }
 
-    /// Updates a prefix that has a single manifold. This overload is needed because Swift can skip the result builder
-    /// for such a closure; see findings/result-builder-skipped-in-pack-closure.sh.
+    /// Updates a prefix that has a single manifold. This overload is needed because Swift 6.3.1 skips the result
+    /// builder in a closure with one expression, if the receiver gets its type from a parameter pack whose argument is
+    /// written as `.member`.
     ///
     /// - Throws: `EngineError`, or the error of `manifold`. Nothing is changed then.
     @_documentation(visibility: internal) @_disfavoredOverload @discardableResult

@@ -124,8 +124,8 @@ package actor EngineRunner {
     private func waitUntilFinished() async {
         await withCheckedContinuation { waiter in
             // Check the state inside this closure and not before it. The engine can process messages between the call
-            // of `withCheckedContinuation` and this closure, so an earlier check could be outdated. See
-            // findings/continuation-leaves-custom-executor.sh.
+            // of `withCheckedContinuation` and this closure, so an earlier check could be outdated: Swift 6.3.1
+            // suspends there if the actor has a custom executor and the task has an executor preference.
             if self.machine.state == .stopped { waiter.resume() } else { self.finishWaiter = waiter }
         }
     }

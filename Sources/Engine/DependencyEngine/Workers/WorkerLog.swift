@@ -11,7 +11,7 @@ final class EngineLog: Sendable {
     let clock: EngineClock
     /// Protects the flight recorders (recent log lines) of all workers. One lock is enough, because it is held only for
     /// a moment. The `Bool` in the lock is unused. It is not `Void`, because ThreadSanitizer would then report a false
-    /// race; see `findings/thread-sanitizer-empty-property.sh`.
+    /// race (Swift 6.3.1).
     let recorderLock = Locked(false)
 
     init(_ logger: Logger, _ configuration: EngineConfiguration, clock: EngineClock) {

@@ -29,7 +29,7 @@ struct LeaseRun: ClusterCommand {
     private static let mostLeases = 64
 
     /// The names of the leases, followed by the command. They share one array, because debug builds of ArgumentParser
-    /// reject a command with two arrays of arguments.
+    /// 1.8.2 reject a command with two arrays of arguments.
     @Argument(help: ArgumentHelp("The leases. The command runs while all of them are held.", valueName: "name"))
     var namesAndCommand: [String]
 

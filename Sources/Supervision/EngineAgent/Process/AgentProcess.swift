@@ -79,7 +79,7 @@ package struct AgentProcess: Sendable {
     }
 
     /// Turns off the log of libdispatch. That log uses `syslog`, which blocks while journald is not reading messages.
-    /// See findings/dispatch-thread-priority.sh.
+    /// In Swift 6.3.1, it gets a line whenever a process without privileges cannot raise the priority of a thread.
     package static func silenceDispatch() { setenv("LIBDISPATCH_LOG", "NO", 0) }
 
     /// Reads the settings with which the agent starts, and sets the log level.

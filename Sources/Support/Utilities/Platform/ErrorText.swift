@@ -13,6 +13,7 @@ extension Error {
         if let error = self as? POSIXError { return describe(error.code) }
         // The fields of other errors, such as `URLError`, are available only in the whole of Foundation.
         guard let error = self as? CocoaError else { return text }
+        // Do not read the code, because Swift 6.3.1 on Linux casts an `NSError` of any domain to `CocoaError`.
         let problem =
             error.userInfo["NSLocalizedDescription"] as? String ?? error.underlying?.readableText
             ?? error.userInfo["NSDebugDescription"] as? String ?? text

@@ -6,7 +6,7 @@
 
 /// A semaphore whose time-out is not affected by changes of the system's date and time. Thread-safe.
 ///
-/// `DispatchSemaphore` waits until a date on the wall clock; see findings/dispatch-semaphore-uses-wall-clock.sh.
+/// In Swift 6.3.1 on Linux, the time-out of `DispatchSemaphore` is a date on the wall clock.
 package final class MonotonicSemaphore: @unchecked Sendable {
     // `mutex` guards `count` and `condition`.
     private let mutex = PosixMutex()
