@@ -128,8 +128,6 @@ struct LeaseRun: ClusterCommand {
     @Option(help: ArgumentHelp("Write what became of the lease to this file, as JSON.", valueName: "file"))
     var statusFile: String?
 
-    @OptionGroup(visibility: .private) var output: OutputOptions
-
     /// The arguments after `--`, with their original bytes.
     var command: [[UInt8]] {
         CommandLine.arguments.indices.drop { CommandLine.arguments[$0] != "--" }.dropFirst().compactMap { index in
