@@ -165,7 +165,7 @@ let package = Package(
     ],
     traits: [
         .default(enabledTraits: ["Controller"]),
-        // No trait enables others, because that causes needless builds; see findings/traits-rebuild-at-random.sh.
+        // No trait enables others. SwiftPM 6.3.1 would pass their flags in a random order, and so rebuild needlessly.
         .trait(name: "Controller", description: "The controller holdfastd, its commands and all libraries."),
         .trait(name: "EngineAgent", description: "The library that turns a graph of workers into a service."),
         .trait(name: "Client", description: "The client library for leases."),
