@@ -472,6 +472,7 @@ components:
       content: {application/json: {schema: {$ref: "#/components/schemas/Failure"}}}
     Unavailable:
       description: This request has changed nothing. Try again, or try another controller. After `expired`, use a new operation id and limit.
+        The reason `closed` means that a restored cluster grants nothing yet.
       headers: {Retry-After: {schema: {type: integer}}}
       content: {application/json: {schema: {$ref: "#/components/schemas/Failure"}}, text/plain: {schema: {type: string}}}
     Unknown:
@@ -553,7 +554,7 @@ components:
           required: [outcome, operation-id]
           properties:
             outcome: {type: string, enum: [applied, held, never, refused, unknown]}
-            reason: {type: string, examples: [not-held, revoking, value-unchanged, overloaded]}
+            reason: {type: string, examples: [not-held, revoking, value-unchanged, overloaded, closed]}
             message: {type: string}
             next-renewal-in-ms: {$ref: "#/components/schemas/Number"}
             retry-after-ms: {$ref: "#/components/schemas/Number"}
@@ -672,6 +673,7 @@ components:
         cluster-id: {type: string}
         version: {type: string}
         problem: {type: string}
+        closed: {type: string, description: Why a restored cluster grants nothing yet.}
         last-id: {$ref: "#/components/schemas/Number"}
         caught-up: {type: boolean}
         stable: {type: boolean}
