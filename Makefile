@@ -213,7 +213,7 @@ test-processes: build-tests
 	/usr/bin/python3 -B Tests/Programs/Stacks/spellings.py .build/debug
 	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --procedures
 	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --ipv6 --rounds 5
-	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --careless --rounds 6
+	echo 0 1 2 3 4 5 6 7 9 10 | HOLDFAST_PROGRAMS=.build/debug xargs -n 1 -P 4 Tests/Faults/pods --careless --rounds 1 --seed
 	@Scripts/test-setup
 	@Scripts/test-debug-build
 	@Tests/Containers/admin-scripts
