@@ -220,7 +220,7 @@ let package = Package(
         library("Sources/Support/APIMessages"),
         library("Sources/Support/ExternalPrograms"),
         library("Sources/Support/Formats"),
-        library("Sources/Support/Backups", ["HoldfastAPIMessages", "HoldfastFormats"]),
+        library("Sources/Support/Backups", ["HoldfastAPIMessages"]),
         library("Sources/Support/Fairness", [deque, heap]),
         library("Sources/Support/CommandLineSupport", [argumentParser]),
         library("Sources/Support/JSON", [nioCore]),

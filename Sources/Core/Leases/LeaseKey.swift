@@ -1,4 +1,4 @@
-import HoldfastFormats
+import HoldfastUtilities
 
 /// Identifies a lease. Keys are sorted by namespace, then by model, and then by name.
 package struct LeaseKey: Hashable, Sendable {

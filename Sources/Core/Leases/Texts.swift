@@ -2,7 +2,7 @@
 // which can change between versions of Swift. Replicas with different versions could then get different results.
 
 import Glibc
-import HoldfastFormats
+import HoldfastUtilities
 
 extension String {
     /// Calls `body` with the UTF-8 bytes. Copies them only if they are not stored contiguously.

@@ -1,6 +1,6 @@
 package import FoundationEssentials
 import Glibc
-import HoldfastFormats
+import HoldfastUtilities
 
 /// The contents of a backup: a line of text with the header, and then a snapshot of the lease state.
 ///

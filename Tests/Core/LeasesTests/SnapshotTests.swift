@@ -1,4 +1,4 @@
-import HoldfastFormats
+import HoldfastUtilities
 import Testing
 
 @testable import HoldfastLeases

@@ -1,4 +1,3 @@
-import HoldfastFormats
 package import HoldfastUtilities
 
 /// Identifies an account when controllers share their capacity among accounts. It is a hash of the account's name.

@@ -1,7 +1,7 @@
 // The rules that apply each operation at most once. The state stores the outcome under the operation's id until some
 // time after the operation's deadline, `notAfter`. A repeated operation gets the stored outcome.
 
-import HoldfastFormats
+import HoldfastUtilities
 
 extension LeaseState {
     /// The result of an operation, and whether it is stored.
