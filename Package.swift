@@ -82,9 +82,16 @@ let unprefixedNames = [
     "EnginePlugins", "leaseclaimer", "ProcessWorkers",
 ]
 
+let otherNames = [
+    "Sources/holdfastd": "HoldfastController",
+    "Sources/holdfastd/Commands": "holdfastd",
+    "Sources/HoldfastCommandLine": "HoldfastCommandLineSupport",
+]
+
 /// A target has the name of its folder with a prefix, because the modules of all packages in a build need different
 /// names.
 func name(of path: String) -> String {
+    if let name = otherNames[path] { return name }
     let folder = path.split(separator: "/").suffix(1).joined()
     if unprefixedNames.contains(folder) || folder.lowercased().hasPrefix("holdfast") { return folder }
     return (folder.first?.isLowercase == true ? "holdfast-" : "Holdfast") + folder
@@ -188,71 +195,71 @@ let package = Package(
         // Support: general code, and the few values that several groups of modules share
         .systemLibrary(
             name: "HoldfastCOpenSSL",
-            path: "Sources/Support/C/COpenSSL",
+            path: "Sources/HoldfastCOpenSSL",
             pkgConfig: "libcrypto",
             providers: [.apt(["libssl-dev"])]
         ),
-        .systemLibrary(name: "HoldfastCElf", path: "Sources/Support/C/CElf"),
-        .systemLibrary(name: "HoldfastCRaft", path: "Sources/Support/C/CRaft"),
+        .systemLibrary(name: "HoldfastCElf", path: "Sources/HoldfastCElf"),
+        .systemLibrary(name: "HoldfastCRaft", path: "Sources/HoldfastCRaft"),
         .systemLibrary(
             name: "HoldfastCSQLite",
-            path: "Sources/Support/C/CSQLite",
+            path: "Sources/HoldfastCSQLite",
             pkgConfig: "sqlite3",
             providers: [.apt(["libsqlite3-dev"])]
         ),
         .systemLibrary(
             name: "HoldfastCZlib",
-            path: "Sources/Support/C/CZlib",
+            path: "Sources/HoldfastCZlib",
             pkgConfig: "zlib",
             providers: [.apt(["zlib1g-dev"])]
         ),
         // Without `pkgConfig`, packages that do not use this library get no warning if it is missing.
-        .systemLibrary(name: "HoldfastCSystemd", path: "Sources/Support/C/CSystemd"),
-        .systemLibrary(name: "HoldfastCYAML", path: "Sources/Support/C/CYAML"),
-        .target(name: "HoldfastCCrash", path: "Sources/Support/C/CCrash"),
-        .target(name: "HoldfastCFileIdentity", path: "Sources/Support/C/CFileIdentity"),
+        .systemLibrary(name: "HoldfastCSystemd", path: "Sources/HoldfastCSystemd"),
+        .systemLibrary(name: "HoldfastCYAML", path: "Sources/HoldfastCYAML"),
+        .target(name: "HoldfastCCrash", path: "Sources/HoldfastCCrash"),
+        .target(name: "HoldfastCFileIdentity", path: "Sources/HoldfastCFileIdentity"),
         .target(
             name: "HoldfastUtilities",
             dependencies: [heap],
-            path: "Sources/Support/Utilities",
+            path: "Sources/HoldfastUtilities",
             swiftSettings: settings
         ),
-        library("Sources/Support/APIMessages"),
-        library("Sources/Support/ExternalPrograms"),
-        library("Sources/Support/Formats"),
-        library("Sources/Support/Backups", ["HoldfastAPIMessages"]),
-        library("Sources/Support/Fairness", [deque, heap]),
-        library("Sources/Support/CommandLineSupport", [argumentParser]),
-        library("Sources/Support/JSON", [nioCore]),
-        library("Sources/Support/Listening", [logging, nioCore, nioPosix]),
-        library("Sources/Support/Timing"),
-        library("Sources/Support/Prometheus", [metrics]),
-        library("Sources/Support/RPC", ["HoldfastJSON", nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]),
+        library("Sources/HoldfastWire/APIMessages"),
+        library("Sources/HoldfastExternalPrograms"),
+        library("Sources/HoldfastConsensus/Formats"),
+        library("Sources/HoldfastWire/Backups", ["HoldfastAPIMessages"]),
+        library("Sources/HoldfastLeases/Fairness", [deque, heap]),
+        library("Sources/HoldfastCommandLine", [argumentParser]),
+        library("Sources/HoldfastWire/JSON", [nioCore]),
+        library("Sources/HoldfastWire/Listening", [logging, nioCore, nioPosix]),
+        library("Sources/HoldfastUtilities/Timing"),
+        library("Sources/HoldfastWire/Prometheus", [metrics]),
+        library("Sources/HoldfastRPC", ["HoldfastJSON", nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket]),
         library(
-            "Sources/Support/RPCServer",
+            "Sources/HoldfastController/RPCServer",
             [
                 "HoldfastFairness", "HoldfastJSON", "HoldfastListening", "HoldfastRPC", deque, heap, logging, nioCore,
                 nioHTTP1, nioPosix, nioSSL,
                 nioWebSocket,
             ]
         ),
-        library("Sources/Support/Systemd", ["HoldfastExternalPrograms", logging, systemd]),
+        library("Sources/HoldfastSystemd", ["HoldfastExternalPrograms", logging, systemd]),
 
         // Engine
         library(
-            "Sources/Engine/DependencyEngine",
+            "Sources/DependencyEngine",
             ["HoldfastCCrash", deque, lifecycle, lifecycleTestKit, logging, metrics, unixSignals]
         ),
-        library("Sources/Engine/DependencyEngineTools", ["DependencyEngine", heap]),
-        library("Sources/Engine/DependencyEngineTesting", ["DependencyEngine", logging]),
+        library("Sources/DependencyEngineTools", ["DependencyEngine", heap]),
+        library("Sources/DependencyEngineTesting", ["DependencyEngine", logging]),
 
         // Supervision: the process around an engine
-        .target(name: "HoldfastCAgent", path: "Sources/Supervision/CAgent"),
-        .target(name: "HoldfastCProcess", path: "Sources/Supervision/CProcess"),
-        .target(name: "HoldfastCWorkerGuard", path: "Sources/Supervision/CWorkerGuard"),
-        library("Sources/Supervision/Processes", ["HoldfastExternalPrograms", "HoldfastCProcess"]),
+        .target(name: "HoldfastCAgent", path: "Sources/HoldfastCAgent"),
+        .target(name: "HoldfastCProcess", path: "Sources/HoldfastCProcess"),
+        .target(name: "HoldfastCWorkerGuard", path: "Sources/HoldfastCWorkerGuard"),
+        library("Sources/HoldfastProcesses", ["HoldfastExternalPrograms", "HoldfastCProcess"]),
         library(
-            "Sources/Supervision/ProcessWorkers",
+            "Sources/ProcessWorkers",
             [
                 "HoldfastExternalPrograms",
                 "HoldfastCProcess", "HoldfastCWorkerGuard", "DependencyEngine", "HoldfastProcesses", deque, logging,
@@ -260,11 +267,11 @@ let package = Package(
             ]
         ),
         library(
-            "Sources/Supervision/Settings",
+            "Sources/EngineAgent/Settings",
             ["DependencyEngine", "HoldfastCommandLineSupport", "HoldfastJSON", logging]
         ),
         library(
-            "Sources/Supervision/StackFiles",
+            "Sources/EngineAgent/StackFiles",
             [
                 "DependencyEngine", "HoldfastCYAML", "HoldfastCommandLineSupport", "HoldfastExternalPrograms",
                 "HoldfastJSON",
@@ -272,14 +279,14 @@ let package = Package(
             ]
         ),
         library(
-            "Sources/Supervision/AgentCommands",
+            "Sources/HoldfastCommandLine/AgentCommands",
             [
                 "HoldfastAPIMessages", "HoldfastCommandLineSupport", "HoldfastJSON", "HoldfastSystemd", argumentParser,
                 nioCore, nioPosix,
             ]
         ),
         library(
-            "Sources/Supervision/EngineAgent",
+            "Sources/EngineAgent",
             [
                 "HoldfastExternalPrograms",
                 "HoldfastAPIMessages", "HoldfastAgentCommands", "HoldfastCommandLineSupport", "HoldfastCProcess",
@@ -294,17 +301,17 @@ let package = Package(
         ),
 
         // Core: no I/O, clock, task, lock or logger
-        library("Sources/Core/Leases", ["HoldfastFormats", deque, heap]),
-        library("Sources/Core/Holding", [deque]),
+        library("Sources/HoldfastLeases", ["HoldfastFormats", deque, heap]),
+        library("Sources/HoldfastHolding", [deque]),
         library(
-            "Sources/Core/FlowControl",
+            "Sources/HoldfastLeases/FlowControl",
             ["HoldfastConsensus", "HoldfastFairness", "HoldfastFormats", "HoldfastLeases", heap]
         ),
-        library("Sources/Core/Consensus", ["HoldfastFormats", deque, raft], linking: forRaft),
+        library("Sources/HoldfastConsensus", ["HoldfastFormats", deque, raft], linking: forRaft),
 
         // Client
         library(
-            "Sources/Client/HoldfastClient",
+            "Sources/HoldfastClient",
             [
                 "HoldfastExternalPrograms",
                 "HoldfastAPIMessages", "HoldfastHolding", "HoldfastJSON", "HoldfastRPC", "HoldfastTiming", deque,
@@ -313,15 +320,15 @@ let package = Package(
             ]
         ),
         library(
-            "Sources/Client/HoldfastLeadership",
+            "Sources/HoldfastLeadership",
             ["HoldfastExternalPrograms", "DependencyEngine", "HoldfastClient", "ProcessWorkers", logging]
         ),
 
         // Controller
-        library("Sources/Controller/LogStore", ["HoldfastCFileIdentity", "HoldfastConsensus", sqlite, zlib]),
-        library("Sources/Controller/ClusterIdentity", ["HoldfastFormats", "HoldfastJSON", nioSSL, openSSL]),
+        library("Sources/HoldfastController/LogStore", ["HoldfastCFileIdentity", "HoldfastConsensus", sqlite, zlib]),
+        library("Sources/HoldfastController/ClusterIdentity", ["HoldfastFormats", "HoldfastJSON", nioSSL, openSSL]),
         library(
-            "Sources/Controller/PeerLink",
+            "Sources/HoldfastController/PeerLink",
             [
                 "HoldfastFormats", "HoldfastClusterIdentity", "HoldfastJSON", "HoldfastRPC", "HoldfastRPCServer",
                 logging, nioCore, nioHTTP1,
@@ -329,7 +336,7 @@ let package = Package(
             ]
         ),
         library(
-            "Sources/Controller/HoldfastResources",
+            "Sources/HoldfastController/Resources",
             [
                 "HoldfastAPIMessages", "HoldfastClusterIdentity", "HoldfastConsensus", "DependencyEngine",
                 "HoldfastFlowControl", "HoldfastFormats", "HoldfastJSON", "HoldfastLeases",
@@ -337,18 +344,18 @@ let package = Package(
             ]
         ),
         library(
-            "Sources/Controller/LeaseRoutes",
+            "Sources/HoldfastController/LeaseRoutes",
             [
                 "HoldfastFormats", "HoldfastFlowControl", "HoldfastResources", "HoldfastLeases", "HoldfastPeerLink",
                 nioCore,
             ]
         ),
-        .target(name: "HoldfastCDashboard", path: "Sources/Controller/CDashboard"),
-        library("Sources/Controller/Dashboard", ["HoldfastCDashboard"], exclude: ["Page"]),
-        library("Sources/Controller/EnginePlugins", ["HoldfastCCrash", "DependencyEngine", elf, logging]),
-        library("Sources/Controller/ControllerServices", ["DependencyEngine", metrics]),
+        .target(name: "HoldfastCDashboard", path: "Sources/HoldfastCDashboard"),
+        library("Sources/HoldfastController/Dashboard", ["HoldfastCDashboard"], exclude: ["Page"]),
+        library("Sources/EnginePlugins", ["HoldfastCCrash", "DependencyEngine", elf, logging]),
+        library("Sources/ControllerServices", ["DependencyEngine", metrics]),
         library(
-            "Sources/Controller/HoldfastController",
+            "Sources/holdfastd",
             [
                 "HoldfastSettings", "HoldfastAPIMessages", "HoldfastBackups", "HoldfastExternalPrograms",
                 "ControllerServices", "HoldfastAPIServerManifold", "HoldfastClusterIdentity", "HoldfastConsensus",
@@ -412,7 +419,7 @@ let package = Package(
 
         // Programs
         executable(
-            "Sources/Programs/holdfastd",
+            "Sources/holdfastd/Commands",
             [
                 "HoldfastClusterIdentity", "HoldfastCommandLineSupport", "HoldfastCProcess", "EngineAgent",
                 "DependencyEngine",
@@ -421,7 +428,7 @@ let package = Package(
             linking: forPlugins
         ),
         library(
-            "Sources/Programs/HoldfastCommand",
+            "Sources/HoldfastCommand",
             [
                 "HoldfastBackups", "HoldfastExternalPrograms",
                 "HoldfastAPIMessages", "HoldfastAgentCommands", "HoldfastCommandLineSupport", "HoldfastCProcess",
@@ -430,19 +437,27 @@ let package = Package(
             ]
         ),
         library(
-            "Sources/Programs/HoldfastStackAgent",
+            "Sources/HoldfastStackAgent",
             [
                 "DependencyEngine", "EngineAgent", "HoldfastAPIMessages", "HoldfastAgentCommands",
                 "HoldfastCommandLineSupport", "HoldfastExternalPrograms", "HoldfastJSON", "HoldfastLeadership",
                 "HoldfastSettings", "HoldfastStackFiles", "ProcessWorkers", argumentParser, logging, metrics,
             ]
         ),
-        executable("Sources/Programs/holdfast", ["HoldfastCommand"], linking: forQuickStart),
-        executable("Sources/Programs/holdfast-agent", ["HoldfastStackAgent"], linking: forQuickStart),
-        library("Sources/Programs/ClusterPrograms", ["holdfastd", "holdfast", "holdfast-agent"]),
+        executable("Sources/holdfast", ["HoldfastCommand"], linking: forQuickStart),
+        executable("Sources/holdfast-agent", ["HoldfastStackAgent"], linking: forQuickStart),
+        library("Sources/HoldfastClusterPrograms", ["holdfastd", "holdfast", "holdfast-agent"]),
     ],
     swiftLanguageModes: [.v6]
 )
+
+// Some modules are in the folder of another one.
+for outer in package.targets {
+    let prefix = "\(outer.path ?? "")/"
+    outer.exclude += package.targets.compactMap(\.path).filter { $0.hasPrefix(prefix) }.map {
+        String($0.dropFirst(prefix.count))
+    }
+}
 
 // MARK: The static program
 
@@ -454,9 +469,9 @@ if Context.environment["HOLDFAST_STATIC"] == "1" {
         "-Wl,--wrap=dlopen,--build-id=sha1,--icf=safe,-z,pack-relative-relocs",
     ]
     package.targets += [
-        .target(name: "HoldfastCStatic", path: "Sources/Programs/CStatic"),
+        .target(name: "HoldfastCStatic", path: "Sources/HoldfastCStatic"),
         executable(
-            "Sources/Programs/holdfast-static",
+            "Sources/holdfast-static",
             ["HoldfastCommand", "HoldfastCStatic", "HoldfastStackAgent"],
             linking: forQuickStart + [
                 .unsafeFlags(clangFlags.flatMap { ["-Xclang-linker", $0] })

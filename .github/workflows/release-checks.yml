@@ -3,9 +3,9 @@ name: Release checks
 on:
   push:
     branches: [main]
-    paths: [Package.swift, Sources/Support/Utilities/Version.swift, Packaging/**]
+    paths: [Package.swift, Sources/HoldfastUtilities/Version.swift, Packaging/**]
   pull_request:
-    paths: [Package.swift, Sources/Support/Utilities/Version.swift, Packaging/**]
+    paths: [Package.swift, Sources/HoldfastUtilities/Version.swift, Packaging/**]
   workflow_dispatch:
   workflow_call:
     inputs:
