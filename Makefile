@@ -26,8 +26,8 @@ SWIFT_RELEASE := swift build $(SWIFT_BUILD_SYSTEM) -c release
 SWIFT_TEST := swift test $(SWIFT_BUILD_SYSTEM) --skip-build
 # The folders of Tests/ whose tests the package contains; see Package.swift.
 export HOLDFAST_TESTS := $(filter-out Load,$(notdir $(wildcard Tests/*)))
-# SwiftPM can build only one target in a call. This target depends on the three programs that we ship.
-PROGRAMS := --target HoldfastClusterPrograms
+# Runs the build command $(1) for the three programs that we ship. SwiftPM can build only one product in a call.
+programs = $(1) --product holdfastd && $(1) --product holdfast && $(1) --product holdfast-agent
 RUN_BUILD := $(if $(filter-out 0,$(RELEASE)),release,debug)
 SEEDS ?= 300
 EXAMPLES ?= all
@@ -100,15 +100,15 @@ else
 run: setup
 	@[ $(RUN_BUILD) = release ] || echo "Using the debug build, which 'make test' shares. For measurements, use 'make run RELEASE=1'."
 	@[ -x .build/$(RUN_BUILD)/holdfastd ] || echo "The first build takes several minutes. Later starts take seconds."
-	@Scripts/with-progress .build-logs/run.log $(if $(filter release,$(RUN_BUILD)),$(SWIFT_RELEASE),$(SWIFT_BUILD)) $(PROGRAMS)
+	@Scripts/with-progress .build-logs/run.log sh -c '$(call programs,$(if $(filter release,$(RUN_BUILD)),$(SWIFT_RELEASE),$(SWIFT_BUILD)))'
 	@Scripts/run-cluster $(RUN_BUILD)
 
 build: setup
-	$(SWIFT_RELEASE) $(PROGRAMS)
+	$(call programs,$(SWIFT_RELEASE))
 	HOLDFAST_BENCHMARKS=1 $(SWIFT_RELEASE) --product leaseclaimer
 
 deb: setup
-	$(SWIFT_RELEASE) $(PROGRAMS)
+	$(call programs,$(SWIFT_RELEASE))
 	$(SWIFT_RELEASE) --product generate-manual
 	Packaging/deb .build/release holdfast.deb
 	Packaging/archive holdfast.deb holdfast.tar.gz
@@ -181,7 +181,7 @@ test-optimized: setup
 	HOLDFAST_TESTS=Engine $(FEW_AT_ONCE) $(SWIFT_TEST) -c release --scratch-path .build-optimized
 
 build-tests: setup
-	$(SWIFT_BUILD) $(PROGRAMS)
+	$(call programs,$(SWIFT_BUILD))
 	$(SWIFT_BUILD) --product holdfastPackageTests
 
 lint: setup
@@ -305,7 +305,7 @@ bench-peers: setup
 
 # Runs the rows of test-age for longer, and compares the last tenth of each with the first. ROWS= selects rows.
 bench-endurance: setup
-	$(SWIFT_RELEASE) $(PROGRAMS)
+	$(call programs,$(SWIFT_RELEASE))
 	$(SWIFT_RELEASE) --product HoldfastAgingAgent
 	@Clients/python/tests/install
 	HOLDFAST_PROGRAMS=.build/release $(WITH_PYTHON) Tests/Faults/age --endurance $(ROWS)

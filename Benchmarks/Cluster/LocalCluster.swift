@@ -1,10 +1,10 @@
 import FoundationEssentials
 import Glibc
 import HoldfastClient
-import HoldfastJSON
 import HoldfastLoadReport
 import HoldfastMetricsClient
 import HoldfastRPC
+import HoldfastWire
 import NIOCore
 import NIOPosix
 

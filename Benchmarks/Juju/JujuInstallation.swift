@@ -1,8 +1,8 @@
 import HoldfastClient
-import HoldfastJSON
 import HoldfastLoadReport
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 import NIOPosix
 import NIOSSL
 

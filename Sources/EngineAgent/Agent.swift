@@ -1,7 +1,7 @@
 import ArgumentParser
 public import CoreMetrics
 public import DependencyEngine
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 public import Logging
 
 /// A program that runs a graph of workers as a service, with the commands `run`, `check`, `unit`, `catalog`, `logs` and

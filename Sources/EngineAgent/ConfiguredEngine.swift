@@ -1,9 +1,8 @@
 import ArgumentParser
 package import DependencyEngine
 import Glibc
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastExternalPrograms
-package import HoldfastSettings
 import HoldfastSystemd
 import HoldfastUtilities
 package import Logging

@@ -1,6 +1,6 @@
 import DependencyEngine
-import HoldfastPrometheus
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 
 /// A running `Agent`.

@@ -1,7 +1,7 @@
 import FoundationEssentials
 import Glibc
-import HoldfastJSON
 import HoldfastUtilities
+import HoldfastWire
 package import NIOSSL
 
 /// The controllers and the account that a client uses. Usually, the configuration is stored as a JSON file, and the

@@ -1,5 +1,4 @@
 import HoldfastHolding
-import HoldfastTiming
 import HoldfastUtilities
 import NIOCore
 import NIOPosix

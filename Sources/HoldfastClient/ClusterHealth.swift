@@ -1,4 +1,4 @@
-package import HoldfastAPIMessages
+package import HoldfastWire
 
 // Derives the health of the cluster from the statuses of all its controllers.
 

@@ -1,5 +1,5 @@
-import HoldfastJSON
 import HoldfastUtilities
+import HoldfastWire
 import NIOCore
 
 /// Operations of different leases that a client sends as one call.

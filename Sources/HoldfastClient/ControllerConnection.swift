@@ -1,8 +1,7 @@
-import HoldfastAPIMessages
 import HoldfastHolding
-package import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
+package import HoldfastWire
 import NIOCore
 import NIOSSL
 

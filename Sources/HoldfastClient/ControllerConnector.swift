@@ -1,8 +1,7 @@
-import HoldfastAPIMessages
 import HoldfastHolding
-import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 import NIOCore
 import NIOSSL
 

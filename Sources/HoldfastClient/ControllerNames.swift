@@ -1,6 +1,6 @@
-package import HoldfastAPIMessages
 import HoldfastRPC
 import HoldfastUtilities
+package import HoldfastWire
 
 extension MemberAddress {
     /// Whether `name` is this controller's id, its address, its host, or the beginning of its host name up to a dot,

@@ -1,4 +1,3 @@
-import HoldfastTiming
 import HoldfastUtilities
 
 /// A lease that this process holds and extends. Thread-safe.

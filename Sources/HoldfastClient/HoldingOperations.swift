@@ -1,6 +1,6 @@
-import HoldfastAPIMessages
 package import HoldfastHolding
 import HoldfastUtilities
+import HoldfastWire
 
 /// One attempt to get, keep or release a lease.
 package enum HoldingRequest: Sendable {

@@ -1,6 +1,5 @@
 import HoldfastHolding
 import HoldfastRPC
-import HoldfastTiming
 import HoldfastUtilities
 import NIOCore
 

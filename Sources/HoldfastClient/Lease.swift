@@ -1,7 +1,7 @@
 public import FoundationEssentials
 import HoldfastHolding
-package import HoldfastJSON
 import HoldfastRPC
+package import HoldfastWire
 
 /// Identifies a lease by its name, its namespace and its model. A string literal such as `"db"` also creates a `Lease`,
 /// in the default namespace.

@@ -1,6 +1,6 @@
-import HoldfastAPIMessages
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 
 /// The state of one controller, as the controller reports it.
 public struct ControllerStatus: Sendable, Hashable {

@@ -1,7 +1,7 @@
 import HoldfastHolding
-import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 
 // Methods that accept an array of requests return one result for each request, in the same order. If a controller stops
 // responding or cannot reach the leader, the client repeats the operations through another controller, within the

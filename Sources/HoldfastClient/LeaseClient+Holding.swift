@@ -1,7 +1,7 @@
 import FoundationEssentials
-import HoldfastAPIMessages
 import HoldfastHolding
 import HoldfastUtilities
+import HoldfastWire
 
 /// A program that wants to hold a lease, with the settings for its claim.
 public struct Contender: Sendable, Hashable {

@@ -1,5 +1,5 @@
-import HoldfastJSON
 import HoldfastRPC
+import HoldfastWire
 
 /// A request to check who holds a lease.
 public struct CheckRequest: Sendable, Hashable {

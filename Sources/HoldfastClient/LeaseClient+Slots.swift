@@ -1,4 +1,4 @@
-import HoldfastAPIMessages
+import HoldfastWire
 
 extension Lease {
     /// Returns `count` leases, called *slots*, so that `count` holders can work at the same time. The slots are this

@@ -1,6 +1,6 @@
-import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 
 /// A change of the holder of a lease.
 public struct LeaseChange: Sendable, Hashable {

@@ -1,7 +1,7 @@
 public import CoreMetrics
-package import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
+package import HoldfastWire
 public import Logging
 
 /// Claims, extends, reads and watches leases. Thread-safe.

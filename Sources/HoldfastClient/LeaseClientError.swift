@@ -1,5 +1,5 @@
-import HoldfastJSON
 import HoldfastRPC
+import HoldfastWire
 
 /// An error of the lease client. If the user can fix the problem, the message explains how.
 public struct LeaseClientError: Error, Sendable, CustomStringConvertible {

@@ -1,7 +1,6 @@
-import HoldfastAPIMessages
-import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 
 /// A request to claim a lease, or to extend it.
 public struct ClaimRequest: Sendable, Hashable {

@@ -1,6 +1,6 @@
-import HoldfastAPIMessages
 import HoldfastHolding
 import HoldfastUtilities
+import HoldfastWire
 
 /// A session in which a client can hold many leases. The client extends only the session, and all leases in it last as
 /// long as the session. Thread-safe.

@@ -1,6 +1,5 @@
 import HoldfastHolding
 import HoldfastRPC
-import HoldfastTiming
 import HoldfastUtilities
 
 /// Pings a controller, and closes the connection if the controller is silent for too long. Thread-safe.

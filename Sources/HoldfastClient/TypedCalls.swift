@@ -1,5 +1,4 @@
-package import HoldfastAPIMessages
-import HoldfastJSON
+package import HoldfastWire
 
 extension LeaseClient {
     /// Calls a method on any controller, and repeats the call after transient errors.

@@ -1,6 +1,6 @@
 import HoldfastHolding
-import HoldfastJSON
 import HoldfastUtilities
+import HoldfastWire
 
 /// The calls of one connection for which a program waits. If the controller is silent, the client repeats them on
 /// another connection, with the same operation ids. The first attempt stays open, and the first response counts.

@@ -1,12 +1,11 @@
 import ArgumentParser
 import FoundationEssentials
 import Glibc
-import HoldfastAPIMessages
 import HoldfastClient
-import HoldfastCommandLineSupport
-import HoldfastJSON
+import HoldfastCommandLine
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 
 struct AccountCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

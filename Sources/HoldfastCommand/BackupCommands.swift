@@ -1,12 +1,10 @@
 import ArgumentParser
 import FoundationEssentials
-import HoldfastAPIMessages
-import HoldfastBackups
 import HoldfastClient
-import HoldfastCommandLineSupport
-import HoldfastJSON
+import HoldfastCommandLine
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 
 struct BackupCommand: ClusterCommand {
     static let configuration = CommandConfiguration(

@@ -1,10 +1,9 @@
 import ArgumentParser
 import FoundationEssentials
-import HoldfastAPIMessages
 import HoldfastClient
-import HoldfastCommandLineSupport
-import HoldfastJSON
+import HoldfastCommandLine
 import HoldfastRPC
+import HoldfastWire
 
 struct CertificatesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,10 +1,8 @@
 import ArgumentParser
 import FoundationEssentials
-import HoldfastAPIMessages
-import HoldfastAgentCommands
 import HoldfastClient
-import HoldfastCommandLineSupport
-import HoldfastJSON
+import HoldfastCommandLine
+import HoldfastWire
 
 /// Selects the controller to which a command for its worker engine is sent.
 struct ControllerAddress: EngineAddress {

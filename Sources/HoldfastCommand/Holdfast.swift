@@ -1,11 +1,10 @@
 import ArgumentParser
 import Glibc
-import HoldfastAgentCommands
 import HoldfastClient
-import HoldfastCommandLineSupport
-import HoldfastJSON
+import HoldfastCommandLine
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 
 /// The main function of `holdfast`.
 @MainActor package func runHoldfast() async { await Holdfast.main() }

@@ -1,12 +1,11 @@
 import ArgumentParser
 import FoundationEssentials
-import HoldfastAPIMessages
 import HoldfastClient
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastExternalPrograms
-import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 
 struct LeaseCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

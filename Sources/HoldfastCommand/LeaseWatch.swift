@@ -1,8 +1,8 @@
 import ArgumentParser
 import HoldfastClient
-import HoldfastCommandLineSupport
-import HoldfastJSON
+import HoldfastCommandLine
 import HoldfastRPC
+import HoldfastWire
 
 struct Watch: ClusterCommand {
     static let configuration = CommandConfiguration(

@@ -1,11 +1,10 @@
 import ArgumentParser
 import FoundationEssentials
-import HoldfastAPIMessages
 import HoldfastClient
-import HoldfastCommandLineSupport
-import HoldfastJSON
+import HoldfastCommandLine
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 
 struct ClusterGroup: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,7 +1,7 @@
 import ArgumentParser
-import HoldfastAPIMessages
 import HoldfastClient
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
+import HoldfastWire
 
 struct ModelCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,7 +1,7 @@
 import ArgumentParser
-import HoldfastAPIMessages
 import HoldfastClient
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
+import HoldfastWire
 
 struct OpenCommand: ClusterCommand {
     static let configuration = CommandConfiguration(

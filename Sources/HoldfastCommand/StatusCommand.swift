@@ -1,9 +1,8 @@
 import ArgumentParser
-import HoldfastAPIMessages
 import HoldfastClient
-import HoldfastCommandLineSupport
-import HoldfastJSON
+import HoldfastCommandLine
 import HoldfastRPC
+import HoldfastWire
 
 struct StatusCommand: ClusterCommand {
     static let configuration = CommandConfiguration(

@@ -1,4 +1,3 @@
-import HoldfastFormats
 import HoldfastUtilities
 
 /// The id of a controller in its cluster. It is never 0.

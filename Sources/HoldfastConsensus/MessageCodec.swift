@@ -1,4 +1,3 @@
-import HoldfastFormats
 import HoldfastUtilities
 
 /// Limits for Raft messages. They must be the same on all controllers.

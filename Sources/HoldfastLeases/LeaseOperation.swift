@@ -1,4 +1,4 @@
-import HoldfastFormats
+import HoldfastConsensus
 import HoldfastUtilities
 
 /// Identifies one operation. The client can choose the id. Otherwise, the controller that receives the call chooses it.

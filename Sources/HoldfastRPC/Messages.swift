@@ -1,4 +1,4 @@
-package import HoldfastJSON
+package import HoldfastWire
 package import NIOCore
 
 /// A request to call a method.

@@ -1,7 +1,6 @@
 import ArgumentParser
 import EngineAgent
-import HoldfastAgentCommands
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastUtilities
 
 /// The main function of `holdfast-agent`.

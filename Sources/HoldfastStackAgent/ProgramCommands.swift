@@ -1,9 +1,7 @@
 import ArgumentParser
 import EngineAgent
-import HoldfastAPIMessages
-import HoldfastAgentCommands
-import HoldfastCommandLineSupport
-import HoldfastJSON
+import HoldfastCommandLine
+import HoldfastWire
 
 // The commands that start and stop the programs of a running stack. The engine keeps a stopped program parked.
 

@@ -1,7 +1,6 @@
 import DependencyEngine
 import EngineAgent
 import Glibc
-import HoldfastSettings
 import HoldfastUtilities
 import Logging
 import ProcessWorkers

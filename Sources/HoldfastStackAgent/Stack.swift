@@ -2,12 +2,10 @@ import CoreMetrics
 import DependencyEngine
 import EngineAgent
 import Glibc
-import HoldfastAPIMessages
 import HoldfastExternalPrograms
 import HoldfastLeadership
-import HoldfastSettings
-import HoldfastStackFiles
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 
 /// Turns the files of a stack into the graph of an engine, at the start and at each reload. If one declaration is

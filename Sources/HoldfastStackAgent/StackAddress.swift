@@ -1,9 +1,7 @@
 import ArgumentParser
 import EngineAgent
 import Glibc
-import HoldfastAgentCommands
-import HoldfastCommandLineSupport
-import HoldfastStackFiles
+import HoldfastCommandLine
 import HoldfastUtilities
 
 /// The option that selects the lines of a stack in the journal.

@@ -2,8 +2,7 @@ import ArgumentParser
 import DependencyEngine
 import EngineAgent
 import FoundationEssentials
-import HoldfastCommandLineSupport
-import HoldfastSettings
+import HoldfastCommandLine
 import HoldfastSystemd
 import HoldfastUtilities
 

@@ -3,7 +3,6 @@ import DependencyEngine
 import EngineAgent
 import FoundationEssentials
 import Glibc
-import HoldfastStackFiles
 import HoldfastUtilities
 
 /// The options that choose the files of a stack.

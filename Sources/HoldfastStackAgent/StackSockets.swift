@@ -1,8 +1,8 @@
 import EngineAgent
 import FoundationEssentials
 import Glibc
-import HoldfastAPIMessages
-import HoldfastAgentCommands
+import HoldfastCommandLine
+import HoldfastWire
 
 /// Where a stack is declared.
 struct StackLocation {

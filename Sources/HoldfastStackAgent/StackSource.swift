@@ -1,8 +1,7 @@
 import DependencyEngine
 import EngineAgent
 import Glibc
-import HoldfastCommandLineSupport
-import HoldfastStackFiles
+import HoldfastCommandLine
 
 /// One file of a stack.
 struct StackFile: Sendable {

@@ -1,9 +1,8 @@
 import DependencyEngine
 import EngineAgent
-import HoldfastAPIMessages
-import HoldfastAgentCommands
-import HoldfastJSON
+import HoldfastCommandLine
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 
 /// The texts of the agent for people who think in programs, and not in workers.

@@ -1,12 +1,10 @@
 import DependencyEngine
 import FoundationEssentials
 import Glibc
-import HoldfastAPIMessages
-import HoldfastBackups
-import HoldfastClusterIdentity
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 
 /// The contents of a backup file.
 package struct Backup: Sendable {

@@ -1,14 +1,13 @@
 import DependencyEngine
 import EngineAgent
 import FoundationEssentials
-import HoldfastBackups
 import HoldfastClient
-package import HoldfastClusterIdentity
+package import HoldfastController
 import HoldfastLeases
+import HoldfastManifolds
 import HoldfastRPC
-import HoldfastRaftManifold
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 
 /// Creates the files of a new cluster: a directory for each controller, one for the certificate authority, and a client
 /// configuration.

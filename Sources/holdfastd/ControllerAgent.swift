@@ -1,28 +1,12 @@
 import DependencyEngine
 package import EngineAgent
 import Glibc
-import HoldfastAPIServerManifold
-import HoldfastClusterIdentity
-import HoldfastClusterReportsManifold
-import HoldfastDataDirectoryManifold
-import HoldfastGlobalClockUpdaterManifold
-import HoldfastHealthMonitorManifold
-import HoldfastIdentityManifold
-import HoldfastLeaderFlagManifold
-import HoldfastLeaseManagerManifold
-import HoldfastLeaseTransportManifold
+import HoldfastController
 import HoldfastLeases
-import HoldfastMetricsManifold
-import HoldfastOperationHubManifold
-import HoldfastPeerLinksManifold
-import HoldfastPrometheus
-import HoldfastRaftForwarderManifold
-import HoldfastRaftManifold
-import HoldfastResources
-package import HoldfastSettings
-import HoldfastSuccessionManifold
+import HoldfastManifolds
 import HoldfastSystemd
 import HoldfastUtilities
+import HoldfastWire
 package import Logging
 import NIOCore
 import NIOPosix

@@ -1,12 +1,9 @@
 package import DependencyEngine
-import EngineAgent
+package import EngineAgent
 import FoundationEssentials
-package import HoldfastAPIServerManifold
-package import HoldfastClusterIdentity
-import HoldfastCommandLineSupport
-import HoldfastRPCServer
-package import HoldfastResources
-package import HoldfastSettings
+import HoldfastCommandLine
+package import HoldfastController
+package import HoldfastManifolds
 import HoldfastUtilities
 import NIOCore
 

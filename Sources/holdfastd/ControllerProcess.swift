@@ -1,11 +1,9 @@
 import DependencyEngine
 import EngineAgent
 import Glibc
-import HoldfastAPIServerManifold
-import HoldfastClusterIdentity
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
-import HoldfastSettings
+import HoldfastManifolds
 import HoldfastSystemd
 import HoldfastUtilities
 import Logging

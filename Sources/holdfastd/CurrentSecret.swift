@@ -1,8 +1,7 @@
 import EngineAgent
 import FoundationEssentials
-package import HoldfastClusterIdentity
+package import HoldfastController
 import HoldfastLeases
-import HoldfastSettings
 import HoldfastUtilities
 
 extension ControllerConfiguration {

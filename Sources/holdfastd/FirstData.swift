@@ -1,7 +1,6 @@
 import FoundationEssentials
 import Glibc
-import HoldfastClusterIdentity
-import HoldfastResources
+import HoldfastController
 
 /// Fills an empty data directory completely or not at all. The directory can be a mount point, so it cannot be replaced
 /// by renaming another directory.

@@ -1,14 +1,12 @@
 import DependencyEngine
+import EngineAgent
 import FoundationEssentials
 import Glibc
-import HoldfastAPIMessages
-import HoldfastAPIServerManifold
-import HoldfastBackups
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
+import HoldfastManifolds
 import HoldfastRPC
-import HoldfastSettings
 import HoldfastUtilities
+import HoldfastWire
 import NIOPosix
 
 /// The work of `holdfastd create`: orders the empty controller on this host to found a cluster; see `Enrolment`.

@@ -2,15 +2,12 @@ import DependencyEngine
 import EngineAgent
 import FoundationEssentials
 import Glibc
-import HoldfastAPIMessages
-import HoldfastBackups
-import HoldfastClusterIdentity
 import HoldfastConsensus
+import HoldfastController
 import HoldfastLeases
-import HoldfastLogStore
-import HoldfastRaftManifold
-import HoldfastResources
+import HoldfastManifolds
 import HoldfastUtilities
+import HoldfastWire
 
 // Commands for the data directory of a stopped controller. They block the calling thread.
 

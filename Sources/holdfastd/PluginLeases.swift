@@ -1,16 +1,15 @@
 import ControllerServices
 import DependencyEngine
-import HoldfastAPIServerManifold
 import HoldfastClient
-import HoldfastClusterIdentity
+import HoldfastController
 import HoldfastExternalPrograms
 import HoldfastHolding
-import HoldfastJSON
 import HoldfastLeadership
 import HoldfastLeases
+import HoldfastManifolds
 import HoldfastRPC
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 import NIOCore
 import ProcessWorkers
 
@@ -96,7 +95,7 @@ struct PluginLeases: LeaseAccess, ProgramLeases, HoldingOperations, OperationSen
         // reports a gap, so `body` is called with the current list.
         var position = WatchCursor(index: 0, offset: 0)
         while true {
-            let query = HoldfastResources.WatchQuery(
+            let query = HoldfastController.WatchQuery(
                 namespace: Self.namespace,
                 model: self.model,
                 prefix: prefix,

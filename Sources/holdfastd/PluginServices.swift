@@ -1,9 +1,7 @@
 import ControllerServices
 import CoreMetrics
 import DependencyEngine
-import HoldfastClusterIdentity
-import HoldfastPeerLink
-import HoldfastResources
+import HoldfastController
 import ProcessWorkers
 
 extension Manifold {

@@ -1,6 +1,5 @@
-package import HoldfastClusterIdentity
+package import HoldfastController
 package import HoldfastLeases
-import HoldfastResources
 
 // Both a secret and a backup list administrators, and either can be the older one. The version of the table of accounts
 // shows which it is. Dates could not show that, because `salvage` and `recover` write old data at a new date.

@@ -1,5 +1,5 @@
+package import HoldfastController
 import HoldfastLeases
-package import HoldfastRPCServer
 
 /// The limits of the API server. docs/leases/api.md says which of them are settings. Sizes are in bytes.
 package struct APILimits: Sendable, Hashable {

@@ -1,6 +1,5 @@
+import HoldfastController
 import HoldfastRPC
-import HoldfastRPCServer
-import HoldfastResources
 import HoldfastUtilities
 import Synchronization
 

@@ -1,10 +1,6 @@
 import DependencyEngine
-import HoldfastClusterIdentity
-import HoldfastDashboard
+package import HoldfastController
 import HoldfastLeases
-import HoldfastPeerLink
-import HoldfastRPCServer
-package import HoldfastResources
 import HoldfastUtilities
 import NIOCore
 import NIOHTTP1

@@ -1,6 +1,5 @@
 package import DependencyEngine
-import HoldfastClusterIdentity
-package import HoldfastResources
+package import HoldfastController
 package import HoldfastUtilities
 import Logging
 package import NIOCore

@@ -1,10 +1,7 @@
 package import DependencyEngine
 import FoundationEssentials
-import HoldfastClusterIdentity
+package import HoldfastController
 import HoldfastLeases
-import HoldfastPeerLink
-import HoldfastRPCServer
-package import HoldfastResources
 import HoldfastUtilities
 import Logging
 import NIOCore

@@ -1,8 +1,7 @@
 import DependencyEngine
-import HoldfastClusterIdentity
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastResources
 import HoldfastUtilities
 import NIOCore
 

@@ -1,9 +1,8 @@
 import DependencyEngine
 import FoundationEssentials
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastRPC
-import HoldfastResources
+import HoldfastWire
 
 // How the leader admits a new controller to the cluster; see `Enrolment`. All checks come before the first change, so a
 // rejected request leaves the members unchanged.

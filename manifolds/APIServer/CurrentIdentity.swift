@@ -1,5 +1,5 @@
 import DependencyEngine
-import HoldfastClusterIdentity
+import HoldfastController
 import HoldfastLeases
 import HoldfastUtilities
 import Logging

@@ -1,15 +1,11 @@
 import DependencyEngine
 package import FoundationEssentials
-import HoldfastAPIMessages
-import HoldfastBackups
-package import HoldfastClusterIdentity
-import HoldfastFormats
-package import HoldfastJSON
+import HoldfastConsensus
+package import HoldfastController
 import HoldfastLeases
 package import HoldfastRPC
-package import HoldfastRPCServer
-import HoldfastResources
 package import HoldfastUtilities
+package import HoldfastWire
 import NIOCore
 import NIOHTTP1
 import NIOPosix

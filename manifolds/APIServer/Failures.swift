@@ -1,7 +1,7 @@
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastResources
+import HoldfastWire
 
 // Errors that clients distinguish by their code. The codes are the same as in Juju, and so are the messages that Juju's
 // clients compare.

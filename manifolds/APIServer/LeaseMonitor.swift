@@ -1,7 +1,7 @@
 import DependencyEngine
 import FoundationEssentials
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
 
 /// Reads the state of the leases in the setting `monitored-leases`, for their metrics and alarms. Thread-safe.

@@ -1,11 +1,8 @@
 import DependencyEngine
-import HoldfastAPIMessages
-import HoldfastClusterIdentity
+import HoldfastController
 import HoldfastLeases
-import HoldfastPeerLink
 import HoldfastRPC
-import HoldfastRPCServer
-import HoldfastResources
+import HoldfastWire
 import NIOCore
 import NIOHTTP1
 import NIOPosix

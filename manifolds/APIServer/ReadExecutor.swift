@@ -1,6 +1,6 @@
 import DequeModule
 import Glibc
-import HoldfastRPCServer
+import HoldfastController
 import HoldfastUtilities
 import NIOCore
 import NIOPosix

@@ -1,9 +1,9 @@
 import DependencyEngine
-import HoldfastAPIMessages
 import HoldfastConsensus
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 
 /// A problem that an operator should solve.
 struct Alarm: Sendable {

@@ -1,13 +1,10 @@
 package import DependencyEngine
 import FoundationEssentials
-import HoldfastAPIMessages
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
-import HoldfastPeerLink
 import HoldfastRPC
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 
 extension Manifold {

@@ -1,7 +1,7 @@
-import HoldfastJSON
+import HoldfastController
 import HoldfastRPC
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 
 // The response of `Overview.Next`; see docs/leases/api.md.
 

@@ -1,8 +1,7 @@
-import HoldfastAPIMessages
-import HoldfastClusterIdentity
 import HoldfastConsensus
-import HoldfastResources
+import HoldfastController
 import HoldfastUtilities
+import HoldfastWire
 
 /// The activity of the whole cluster in the last hour, and its latest leaders.
 struct History: Sendable, Codable, Equatable {

@@ -1,9 +1,9 @@
 import DependencyEngine
-import HoldfastAPIMessages
 import HoldfastConsensus
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 
 /// The status that a controller sends to the other controllers every second. A value is `nil` while the worker that
 /// measures it is stopped.

@@ -1,8 +1,6 @@
 package import DependencyEngine
 import Glibc
-import HoldfastClusterIdentity
-import HoldfastLogStore
-import HoldfastResources
+import HoldfastController
 
 extension Manifold {
     /// Provides the controller's data directory, and locks it so that no second controller can use it.

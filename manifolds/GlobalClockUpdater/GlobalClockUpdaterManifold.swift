@@ -1,7 +1,6 @@
 package import DependencyEngine
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
-import HoldfastTiming
 import HoldfastUtilities
 
 extension Manifold {

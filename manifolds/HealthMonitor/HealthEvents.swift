@@ -1,6 +1,6 @@
 import FoundationEssentials
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
 import Logging
 

@@ -1,8 +1,7 @@
 package import DependencyEngine
 import FoundationEssentials
 import Glibc
-import HoldfastClusterIdentity
-import HoldfastResources
+import HoldfastController
 import HoldfastUtilities
 import Logging
 

@@ -1,5 +1,5 @@
 import DependencyEngine
-import HoldfastResources
+import HoldfastController
 import HoldfastUtilities
 
 /// Distinguishes essential workers that stay down from those that only restart.

@@ -1,8 +1,7 @@
 package import DependencyEngine
 import FoundationEssentials
-package import HoldfastClusterIdentity
+package import HoldfastController
 import HoldfastRPC
-import HoldfastResources
 import HoldfastUtilities
 import Logging
 

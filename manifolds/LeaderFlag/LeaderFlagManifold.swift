@@ -1,5 +1,5 @@
 package import DependencyEngine
-import HoldfastResources
+import HoldfastController
 
 extension Manifold {
     /// Provides a flag that is available only while this controller is the leader. Workers that require it run only on

@@ -1,7 +1,7 @@
 import DequeModule
 import Glibc
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 
 /// The latest changes of lease holders that this controller has applied, for each model.
 struct ChangeHistory: Sendable {

@@ -1,8 +1,6 @@
 package import DependencyEngine
-import HoldfastFlowControl
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
-import HoldfastTiming
 import HoldfastUtilities
 import Synchronization
 

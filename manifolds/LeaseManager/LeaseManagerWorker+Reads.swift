@@ -1,7 +1,6 @@
 import DependencyEngine
-import HoldfastFlowControl
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
 
 extension LeaseManagerWorker {

@@ -1,6 +1,5 @@
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
-import HoldfastTiming
 import HoldfastUtilities
 
 /// The clients that wait for leases. Adds a lock and a timer to `WaitQueue`. Thread-safe.

@@ -1,5 +1,5 @@
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
 
 /// The clients that watch for changes of holders, and the history of changes. Thread-safe.

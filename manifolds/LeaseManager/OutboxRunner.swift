@@ -1,8 +1,6 @@
 import DependencyEngine
-import HoldfastFlowControl
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
-import HoldfastTiming
 import HoldfastUtilities
 import NIOCore
 import NIOPosix

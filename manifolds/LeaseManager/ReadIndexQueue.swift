@@ -1,5 +1,5 @@
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
 
 /// Linearizable reads that cannot be answered yet. Thread-safe.

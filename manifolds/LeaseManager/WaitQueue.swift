@@ -1,6 +1,6 @@
 import DequeModule
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
 
 /// Clients that wait for leases (*waiters*). Each of them waits until the lease is free, or until its condition is met.

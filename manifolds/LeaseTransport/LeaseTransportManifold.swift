@@ -1,10 +1,6 @@
 package import DependencyEngine
-import HoldfastFlowControl
-import HoldfastLeaseRoutes
+import HoldfastController
 import HoldfastLeases
-import HoldfastPeerLink
-import HoldfastResources
-import HoldfastTiming
 import HoldfastUtilities
 
 extension Manifold {

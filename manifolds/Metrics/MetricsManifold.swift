@@ -1,8 +1,7 @@
 package import DependencyEngine
-package import HoldfastPrometheus
-import HoldfastResources
-import HoldfastTiming
+import HoldfastController
 import HoldfastUtilities
+package import HoldfastWire
 
 extension Manifold {
     /// Provides all metrics of this controller as one text, which Prometheus requests from the API server.

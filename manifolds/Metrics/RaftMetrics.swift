@@ -1,8 +1,8 @@
 import HoldfastConsensus
+import HoldfastController
 import HoldfastLeases
-import HoldfastPrometheus
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 
 /// Metrics of the Raft node, its log on disk, and the replicated leases.
 enum RaftMetrics {

@@ -1,10 +1,8 @@
 import FoundationEssentials
-import HoldfastAPIMessages
-import HoldfastFlowControl
+import HoldfastController
 import HoldfastLeases
-import HoldfastPrometheus
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 
 // Metrics of the health monitor, the API server, the lease manager, the operation queue and the lease transport.
 

@@ -1,7 +1,5 @@
 package import DependencyEngine
-import HoldfastClusterIdentity
-import HoldfastPeerLink
-import HoldfastResources
+import HoldfastController
 import Logging
 
 extension Manifold {

@@ -1,5 +1,5 @@
 import HoldfastConsensus
-import HoldfastResources
+import HoldfastController
 import HoldfastUtilities
 import NIOCore
 import NIOPosix

@@ -1,6 +1,6 @@
 import HoldfastConsensus
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
 import Synchronization
 

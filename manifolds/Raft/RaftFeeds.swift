@@ -1,4 +1,4 @@
-import HoldfastResources
+import HoldfastController
 import HoldfastUtilities
 import NIOCore
 

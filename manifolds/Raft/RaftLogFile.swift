@@ -1,8 +1,6 @@
 import Glibc
-package import HoldfastClusterIdentity
 package import HoldfastConsensus
-package import HoldfastLogStore
-package import HoldfastResources
+package import HoldfastController
 
 /// The Raft log in a controller's data directory.
 package enum RaftLogFile {

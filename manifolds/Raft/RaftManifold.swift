@@ -1,6 +1,5 @@
 package import DependencyEngine
-import HoldfastLogStore
-import HoldfastResources
+import HoldfastController
 
 extension Manifold {
     /// Runs this controller's part of the Raft cluster, and applies the replicated log entries to its copy of the lease

@@ -1,6 +1,6 @@
 import HoldfastConsensus
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
 
 /// Collects the statistics of Raft. Thread-safe.

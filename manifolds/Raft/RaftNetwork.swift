@@ -1,6 +1,5 @@
 import HoldfastConsensus
-import HoldfastPeerLink
-import HoldfastResources
+import HoldfastController
 import Logging
 
 /// Sends and receives Raft's messages over the connections to the other controllers.

@@ -1,9 +1,7 @@
 import FoundationEssentials
 import HoldfastConsensus
-import HoldfastFlowControl
-import HoldfastFormats
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
 import Logging
 import NIOCore

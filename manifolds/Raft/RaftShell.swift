@@ -1,9 +1,6 @@
-import HoldfastClusterIdentity
 import HoldfastConsensus
-import HoldfastFlowControl
-import HoldfastFormats
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
 import Logging
 import NIOCore

@@ -1,11 +1,7 @@
 package import DependencyEngine
-package import HoldfastClusterIdentity
 import HoldfastConsensus
-import HoldfastFormats
+package import HoldfastController
 import HoldfastLeases
-import HoldfastLogStore
-package import HoldfastPeerLink
-package import HoldfastResources
 import HoldfastUtilities
 import Logging
 import NIOCore

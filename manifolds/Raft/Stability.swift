@@ -1,6 +1,6 @@
 import FoundationEssentials
 import Glibc
-import HoldfastResources
+import HoldfastController
 import HoldfastUtilities
 
 /// Decides whether a controller is stable, which means that it has worked without interruption for long enough since

@@ -1,8 +1,6 @@
 package import DependencyEngine
-import HoldfastClusterIdentity
+import HoldfastController
 import HoldfastLeases
-import HoldfastPeerLink
-import HoldfastResources
 import HoldfastUtilities
 import Logging
 

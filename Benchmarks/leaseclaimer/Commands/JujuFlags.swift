@@ -1,5 +1,5 @@
 import ArgumentParser
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import NIOCore
 
 /// The options that make `leaseclaimer` simulate Juju's clients, as in Juju's published experiments.

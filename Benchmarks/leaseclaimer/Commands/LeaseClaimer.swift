@@ -1,6 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastLoadReport
 import HoldfastUtilities
 

@@ -1,5 +1,5 @@
 import ArgumentParser
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import NIOCore
 
 /// The options for the size and the duration of the load.

@@ -1,5 +1,5 @@
 import Glibc
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastLoadReport
 import NIOCore
 import NIOPosix

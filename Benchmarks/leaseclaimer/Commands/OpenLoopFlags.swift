@@ -1,5 +1,5 @@
 import ArgumentParser
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastLoadReport
 import NIOCore
 

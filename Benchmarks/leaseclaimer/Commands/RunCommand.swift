@@ -1,7 +1,7 @@
 import ArgumentParser
 import Glibc
 import HoldfastClient
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastLoadReport
 import HoldfastUtilities
 import NIOCore

@@ -1,4 +1,4 @@
-import HoldfastJSON
+import HoldfastWire
 
 // These methods are faster than `value(in:)`, because they allocate no memory. But they read only simple values. If one
 // of them returns `nil`, read the whole text again with `JSONValue.parse`.

@@ -1,5 +1,5 @@
-import HoldfastJSON
 import HoldfastRPC
+import HoldfastWire
 import NIOCore
 
 /// Writes calls to the `Lease` facade (a named group of API methods) as JSON, directly into a buffer.

@@ -1,5 +1,5 @@
-import HoldfastJSON
 import HoldfastRPC
+import HoldfastWire
 import NIOCore
 
 /// A controller's answer to one operation.

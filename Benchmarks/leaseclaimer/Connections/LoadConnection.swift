@@ -1,6 +1,6 @@
-import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 import NIOCore
 
 /// A connection to a controller. After a failure it connects to the next controller.

@@ -1,9 +1,9 @@
 import DequeModule
 import HeapModule
-import HoldfastJSON
 import HoldfastLoadReport
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 import NIOCore
 
 /// The connections, timers, counters and `Workload` of a run. It exists until the process ends.

@@ -1,5 +1,5 @@
 import Glibc
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastUtilities
 import NIOCore
 

@@ -1,7 +1,7 @@
-import HoldfastJSON
 import HoldfastLoadReport
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 import NIOCore
 
 /// Generates the same load as Juju's own load tool. Units (instances of an application) claim the leadership of their

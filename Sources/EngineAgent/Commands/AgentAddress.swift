@@ -2,9 +2,9 @@ import ArgumentParser
 import DependencyEngine
 import FoundationEssentials
 package import Glibc
-package import HoldfastAPIMessages
-package import HoldfastAgentCommands
+package import HoldfastCommandLine
 import HoldfastUtilities
+package import HoldfastWire
 
 /// The socket that this command uses. It is chosen once, so that all calls reach the same agent.
 private let chosenSocket = Locked<(path: String, owner: uid_t?)?>(nil)

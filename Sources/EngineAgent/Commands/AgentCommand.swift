@@ -1,7 +1,6 @@
 import ArgumentParser
 import DependencyEngine
-import HoldfastAgentCommands
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 
 /// The command line of an `Agent`.
 struct AgentCommand<Program: Agent>: AsyncParsableCommand {

@@ -3,9 +3,8 @@ import CoreMetrics
 package import DependencyEngine
 import FoundationEssentials
 import Glibc
-package import HoldfastAgentCommands
 import HoldfastCAgent
-import HoldfastSettings
+package import HoldfastCommandLine
 package import HoldfastUtilities
 import Logging
 

@@ -1,6 +1,6 @@
 package import CoreMetrics
-import HoldfastPrometheus
 package import HoldfastUtilities
+import HoldfastWire
 package import Logging
 
 /// The metrics of an agent's process, and the HTTP server that shows them. Create this only once.

@@ -1,6 +1,6 @@
 import DependencyEngine
-import HoldfastListening
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 import NIOCore
 import NIOHTTP1

@@ -1,8 +1,8 @@
 import DependencyEngine
 import DependencyEngineTools
 import FoundationEssentials
-import HoldfastPrometheus
 import HoldfastUtilities
+import HoldfastWire
 import NIOHTTP1
 
 /// The pages of the agent's HTTP server: the metrics, the health, and the overview of the workers.

@@ -1,7 +1,6 @@
 import DependencyEngine
-import HoldfastAPIMessages
-import HoldfastStackFiles
 import HoldfastUtilities
+import HoldfastWire
 import ProcessWorkers
 
 extension ExternalWorkers {

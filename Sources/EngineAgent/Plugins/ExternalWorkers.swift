@@ -1,12 +1,10 @@
 package import DependencyEngine
 import FoundationEssentials
 import Glibc
-import HoldfastAPIMessages
 import HoldfastCCrash
-import HoldfastCommandLineSupport
-import HoldfastSettings
-import HoldfastStackFiles
+import HoldfastCommandLine
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 
 /// Loads the Swift code of plugins from `.so` files. Only `holdfastd` can do that, because it exports the symbols that

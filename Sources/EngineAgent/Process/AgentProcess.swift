@@ -4,7 +4,6 @@ import Glibc
 import HoldfastCAgent
 import HoldfastCProcess
 import HoldfastExternalPrograms
-package import HoldfastSettings
 package import HoldfastSystemd
 import HoldfastUtilities
 package import Logging

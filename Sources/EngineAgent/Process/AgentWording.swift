@@ -1,5 +1,5 @@
 package import DependencyEngine
-package import HoldfastAPIMessages
+package import HoldfastWire
 package import Logging
 
 /// Lets an agent replace the messages of the process around its engine. Each default suits an agent with workers.

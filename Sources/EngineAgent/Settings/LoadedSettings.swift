@@ -1,8 +1,8 @@
 package import DependencyEngine
 import FoundationEssentials
-import HoldfastCommandLineSupport
-import HoldfastJSON
+import HoldfastCommandLine
 package import HoldfastUtilities
+import HoldfastWire
 package import Logging
 
 /// The effective settings of an agent, with the source of each value. These include `log-level` and `plugins`, which

@@ -1,7 +1,7 @@
 import DependencyEngine
 import FoundationEssentials
-import HoldfastCommandLineSupport
-package import HoldfastJSON
+import HoldfastCommandLine
+package import HoldfastWire
 
 /// An error whose message already names the key of the invalid setting.
 package struct SettingsError: Error, CustomStringConvertible {

@@ -1,7 +1,7 @@
 import DependencyEngine
 import FoundationEssentials
 import Glibc
-import HoldfastJSON
+import HoldfastWire
 
 /// The environment with which the process started, including the secrets that an agent removes later.
 package let initialEnvironment = ProcessInfo.processInfo.environment

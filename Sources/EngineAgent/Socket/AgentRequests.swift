@@ -1,10 +1,9 @@
 import DependencyEngine
 import FoundationEssentials
-import HoldfastAPIMessages
 import HoldfastExternalPrograms
-import HoldfastJSON
 import HoldfastSystemd
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 
 /// Answers the requests on the agent's socket. Thread-safe.

@@ -1,9 +1,8 @@
 package import DependencyEngine
 import DependencyEngineTools
 import FoundationEssentials
-package import HoldfastAPIMessages
-import HoldfastJSON
 import HoldfastProcesses
+package import HoldfastWire
 
 /// Executes the `engine` commands inside the agent. Thread-safe.
 package struct EngineControl: Sendable {

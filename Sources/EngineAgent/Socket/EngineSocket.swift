@@ -2,9 +2,8 @@ import DependencyEngine
 import Dispatch
 import FoundationEssentials
 import Glibc
-import HoldfastJSON
-import HoldfastListening
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 import NIOCore
 import NIOPosix

@@ -1,5 +1,3 @@
-import HoldfastSettings
-
 /// Finds the entries of a file that YAML accepts, but that would mean something else than their author thinks.
 enum LikelyMistakes {
     /// A problem, and the key of the program that has it.

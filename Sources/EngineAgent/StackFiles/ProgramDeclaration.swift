@@ -2,7 +2,6 @@ import DependencyEngine
 import Glibc
 import HoldfastExternalPrograms
 import HoldfastProcesses
-import HoldfastSettings
 import HoldfastUtilities
 import Logging
 import ProcessWorkers

@@ -1,6 +1,5 @@
 package import DependencyEngine
-import HoldfastJSON
-package import HoldfastSettings
+import HoldfastWire
 
 /// The declaration of a program, and where it is written.
 package struct ProgramEntry: Sendable {

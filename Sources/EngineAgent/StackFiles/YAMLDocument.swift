@@ -1,5 +1,4 @@
 internal import HoldfastCYAML
-import HoldfastSettings
 
 /// A YAML document, with its aliases and merges resolved.
 struct YAMLDocument {

@@ -1,4 +1,4 @@
-import HoldfastJSON
+import HoldfastWire
 
 /// A value in a YAML document. Every scalar is a text or null. The type of a setting decides what a text means, so `no`
 /// and `010` stay as they are.

@@ -1,6 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastUtilities
 
 /// The option of the command `unit` that passes settings as systemd credentials.

@@ -1,4 +1,4 @@
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastUtilities
 
 /// The places in a systemd unit that can contain a user's text. systemd.syntax(7) and systemd.service(5) describe their

@@ -2,7 +2,7 @@ import Dispatch
 import Glibc
 import HoldfastCProcess
 import HoldfastClient
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastProcesses
 import HoldfastUtilities
 

@@ -1,7 +1,7 @@
 import Dispatch
 import Glibc
 import HoldfastCProcess
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastExternalPrograms
 import HoldfastProcesses
 import HoldfastUtilities

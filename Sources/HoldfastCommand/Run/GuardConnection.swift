@@ -1,6 +1,6 @@
 import Glibc
 import HoldfastCProcess
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastProcesses
 import HoldfastUtilities
 

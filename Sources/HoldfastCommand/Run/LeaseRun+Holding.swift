@@ -1,6 +1,6 @@
 import Glibc
 import HoldfastClient
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastExternalPrograms
 import HoldfastProcesses
 import HoldfastUtilities

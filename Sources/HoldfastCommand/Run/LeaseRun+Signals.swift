@@ -1,7 +1,7 @@
 import Glibc
 import HoldfastCProcess
 import HoldfastClient
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastProcesses
 import HoldfastSystemd
 import HoldfastUtilities

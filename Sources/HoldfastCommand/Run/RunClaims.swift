@@ -1,6 +1,6 @@
 import FoundationEssentials
 import HoldfastClient
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastUtilities
 
 /// Claims the leases of one `lease run`, and tells the user what it waits for.

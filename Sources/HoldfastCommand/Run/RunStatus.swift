@@ -1,10 +1,10 @@
 import Dispatch
 import FoundationEssentials
 import Glibc
-import HoldfastAPIMessages
 import HoldfastClient
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastUtilities
+import HoldfastWire
 
 /// The contents of the file for `lease run --status-file`. `docs/leases/lease-run.md` describes it.
 struct RunStatus: Encodable {

@@ -1,7 +1,5 @@
 package import ArgumentParser
-import HoldfastAPIMessages
-import HoldfastCommandLineSupport
-import HoldfastJSON
+import HoldfastWire
 
 /// A command that starts or stops workers. They are called `engine bounce`, `engine park` and `engine resume`. An agent
 /// also offers them as `restart`, `stop` and `start`.

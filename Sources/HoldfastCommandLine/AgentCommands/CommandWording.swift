@@ -1,5 +1,4 @@
-package import HoldfastAPIMessages
-package import HoldfastJSON
+package import HoldfastWire
 
 /// Lets an agent replace the words of the commands that all agents share. Each default suits an agent with workers.
 package protocol CommandWording: SendableMetatype {

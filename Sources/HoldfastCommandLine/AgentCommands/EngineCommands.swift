@@ -1,9 +1,7 @@
 package import ArgumentParser
 import FoundationEssentials
 import Glibc
-package import HoldfastAPIMessages
-import HoldfastCommandLineSupport
-package import HoldfastJSON
+package import HoldfastWire
 
 /// The command `engine`, which shows and controls the workers of a running agent.
 package struct EngineCommand<Address: EngineAddress>: AsyncParsableCommand {

@@ -1,8 +1,6 @@
 import Glibc
-import HoldfastAPIMessages
-import HoldfastCommandLineSupport
-import HoldfastJSON
 import HoldfastUtilities
+import HoldfastWire
 import NIOCore
 import NIOPosix
 

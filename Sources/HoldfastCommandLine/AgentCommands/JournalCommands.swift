@@ -1,11 +1,9 @@
 package import ArgumentParser
 import FoundationEssentials
 import Glibc
-package import HoldfastAPIMessages
-import HoldfastCommandLineSupport
-import HoldfastJSON
 import HoldfastSystemd
 import HoldfastUtilities
+package import HoldfastWire
 
 /// The options that select an agent's entries in the journal.
 package protocol JournalUnit: ParsableArguments, Sendable {

@@ -1,7 +1,5 @@
 import ArgumentParser
-package import HoldfastAPIMessages
-import HoldfastCommandLineSupport
-import HoldfastJSON
+package import HoldfastWire
 
 /// The parts of an engine's report from which a command learns the outcome of a change.
 package struct WorkerProgress: Decodable {

@@ -1,9 +1,7 @@
 package import ArgumentParser
 import FoundationEssentials
-import HoldfastAPIMessages
-import HoldfastCommandLineSupport
-import HoldfastJSON
 import HoldfastSystemd
+import HoldfastWire
 
 package struct AgentStatusCommand<Address: EngineAddress>: AsyncParsableCommand {
     package static var configuration: CommandConfiguration {

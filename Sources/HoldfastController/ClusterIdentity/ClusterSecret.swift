@@ -1,5 +1,5 @@
 package import FoundationEssentials
-import HoldfastJSON
+import HoldfastWire
 package import NIOSSL
 
 /// The credentials that an empty controller (one without data) needs to create ("found") a cluster or to join one. The

@@ -1,4 +1,4 @@
-import HoldfastFormats
+import HoldfastConsensus
 import HoldfastUtilities
 
 /// The protocol with which an empty controller (one without data) becomes a member of a cluster. The controller queries

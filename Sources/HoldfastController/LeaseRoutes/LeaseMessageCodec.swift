@@ -1,6 +1,5 @@
-package import HoldfastFlowControl
-import HoldfastFormats
-import HoldfastLeases
+import HoldfastConsensus
+package import HoldfastLeases
 import HoldfastUtilities
 import NIOCore
 

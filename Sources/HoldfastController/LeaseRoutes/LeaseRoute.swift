@@ -1,5 +1,3 @@
-package import HoldfastPeerLink
-package import HoldfastResources
 import NIOCore
 
 /// Sends and receives messages with operations or their outcomes, over the connections to the other controllers.

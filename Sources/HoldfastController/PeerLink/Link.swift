@@ -1,5 +1,4 @@
-import HoldfastClusterIdentity
-import HoldfastFormats
+import HoldfastConsensus
 import HoldfastRPC
 import HoldfastUtilities
 import Logging

@@ -1,5 +1,4 @@
 import Glibc
-import HoldfastClusterIdentity
 import Logging
 import NIOCore
 

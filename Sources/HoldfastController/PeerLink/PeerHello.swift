@@ -1,5 +1,4 @@
-import HoldfastClusterIdentity
-import HoldfastFormats
+import HoldfastConsensus
 import HoldfastUtilities
 import NIOCore
 

@@ -1,5 +1,4 @@
-package import HoldfastClusterIdentity
-package import HoldfastFormats
+package import HoldfastConsensus
 import HoldfastRPC
 import HoldfastUtilities
 package import Logging

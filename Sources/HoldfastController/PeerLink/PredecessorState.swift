@@ -1,6 +1,4 @@
-import HoldfastClusterIdentity
 import HoldfastRPC
-package import HoldfastRPCServer
 import HoldfastUtilities
 import NIOCore
 import NIOHTTP1

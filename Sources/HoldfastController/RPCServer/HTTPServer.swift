@@ -1,6 +1,6 @@
 import Glibc
-import HoldfastListening
 import HoldfastRPC
+import HoldfastWire
 package import Logging
 package import NIOCore
 import NIOHTTP1

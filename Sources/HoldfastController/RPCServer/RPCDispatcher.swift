@@ -1,5 +1,5 @@
-import HoldfastJSON
 import HoldfastRPC
+import HoldfastWire
 import NIOCore
 import NIOWebSocket
 

@@ -1,5 +1,5 @@
-package import HoldfastJSON
 package import HoldfastRPC
+package import HoldfastWire
 package import NIOCore
 import NIOHTTP1
 package import NIOSSL

@@ -1,7 +1,7 @@
 import DequeModule
-import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 import NIOCore
 import NIOWebSocket

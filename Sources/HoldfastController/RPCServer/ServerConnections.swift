@@ -1,6 +1,6 @@
-import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 import NIOCore
 import Synchronization

@@ -1,5 +1,5 @@
 import DequeModule
-import HoldfastFairness
+import HoldfastLeases
 import NIOCore
 import Synchronization
 

@@ -1,5 +1,5 @@
-package import HoldfastAPIMessages
 package import HoldfastUtilities
+package import HoldfastWire
 
 /// Statistics of this controller's API server. Values described with "at present" are current values. All others are
 /// totals since the server started.

@@ -1,5 +1,3 @@
-import HoldfastClusterIdentity
-
 /// The directory in which the controller stores the Raft log and its other files. While the worker `data-directory`
 /// runs, a file lock prevents a second controller from using the directory.
 package struct DataDirectory: Sendable, Hashable {

@@ -1,5 +1,4 @@
 import DependencyEngine
-package import HoldfastTiming
 package import HoldfastUtilities
 
 /// The engine's clock, with times that count from the boot of the machine. Workers pass such deadlines to Raft and to

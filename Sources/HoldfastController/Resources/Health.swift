@@ -1,5 +1,5 @@
 package import FoundationEssentials
-package import HoldfastAPIMessages
+package import HoldfastWire
 
 /// What the worker `health-monitor` has last measured. Values that it could not measure are `nil`.
 package struct Health: Sendable {

@@ -1,4 +1,3 @@
-package import HoldfastFlowControl
 package import HoldfastLeases
 
 /// Forwards operations from a follower to the leader. Thread-safe.

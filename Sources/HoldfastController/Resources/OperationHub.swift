@@ -1,4 +1,3 @@
-package import HoldfastFlowControl
 package import HoldfastLeases
 package import HoldfastUtilities
 

@@ -1,6 +1,4 @@
 package import DependencyEngine
-package import HoldfastClusterIdentity
-package import HoldfastPeerLink
 
 // The resources that the controller's workers provide and require.
 

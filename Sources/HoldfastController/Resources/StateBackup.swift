@@ -1,7 +1,6 @@
-package import HoldfastAPIMessages
-package import HoldfastClusterIdentity
-import HoldfastFormats
+import HoldfastConsensus
 package import HoldfastLeases
+package import HoldfastWire
 
 /// An encoded `LeaseState`, with the index and the term of the last entry that it includes.
 package struct StateBackup: Sendable {

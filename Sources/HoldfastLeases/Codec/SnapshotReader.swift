@@ -1,4 +1,4 @@
-import HoldfastFormats
+import HoldfastConsensus
 import HoldfastUtilities
 
 extension LeaseState {

@@ -1,5 +1,5 @@
 import DequeModule
-import HoldfastFormats
+import HoldfastConsensus
 import HoldfastUtilities
 
 /// Describes the first byte of an encoded operation result. Snapshots contain the results of recent operations.

@@ -1,6 +1,6 @@
 // How a log entry changes the state. `docs/contributing/architecture.md` lists the file for each rule of leases.
 
-import HoldfastFormats
+import HoldfastConsensus
 
 extension LeaseState {
     /// Applies one log entry. Returns a result for each operation, and an event for each lease that got or lost its

@@ -6,7 +6,7 @@
 // date of the founding. So a cluster stays above all earlier ones even if they keep running, whichever backup it came
 // from.
 
-import HoldfastFormats
+import HoldfastConsensus
 
 /// What distinguishes a new or restored cluster from all others.
 package struct Founding: Sendable {

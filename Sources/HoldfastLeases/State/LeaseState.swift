@@ -1,5 +1,5 @@
 import HeapModule
-package import HoldfastFormats
+package import HoldfastConsensus
 package import HoldfastUtilities
 
 /// All held leases, all pins, the accounts, and the results of recent operations. Every controller has a copy of this

@@ -1,5 +1,5 @@
-package import HoldfastJSON
 import HoldfastUtilities
+package import HoldfastWire
 package import NIOCore
 package import NIOSSL
 import NIOWebSocket

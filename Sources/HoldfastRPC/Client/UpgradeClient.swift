@@ -1,5 +1,5 @@
-import HoldfastJSON
 import HoldfastUtilities
+import HoldfastWire
 package import NIOCore
 import NIOHTTP1
 import NIOPosix

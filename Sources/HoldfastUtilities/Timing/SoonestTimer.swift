@@ -1,5 +1,3 @@
-package import HoldfastUtilities
-
 /// A single timer for many deadlines, armed for the earliest one. Thread-safe.
 ///
 /// Use it for a state machine that is protected by a lock. After each change of the state machine, read its earliest

@@ -1,5 +1,3 @@
-package import HoldfastUtilities
-
 /// A collection of timers that share one task. Thread-safe.
 ///
 /// Timers fire while `run()` is running. Their actions run on the task that called `run()`, one after the other, and

@@ -1,5 +1,3 @@
-package import HoldfastUtilities
-
 /// The clock that workers use for deadlines and timers. Tests replace it with a clock that they control.
 package protocol UptimeClock: Sendable {
     /// The time since boot, as `Duration.sinceBoot()` returns it.

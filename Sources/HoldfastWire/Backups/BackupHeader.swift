@@ -1,5 +1,3 @@
-package import HoldfastAPIMessages
-
 /// Describes the state in a backup.
 package struct BackupHeader: Codable, Sendable, Hashable {
     /// The UUID of the first model of the cluster that was backed up.

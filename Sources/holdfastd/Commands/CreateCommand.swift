@@ -1,6 +1,5 @@
 import ArgumentParser
-import HoldfastCommandLineSupport
-import HoldfastController
+import HoldfastCommandLine
 
 struct CreateCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -6,10 +6,8 @@ import EnginePlugins
 import FoundationEssentials
 import Glibc
 import HoldfastCProcess
-import HoldfastClusterIdentity
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastController
-import HoldfastSettings
 import HoldfastUtilities
 import Logging
 

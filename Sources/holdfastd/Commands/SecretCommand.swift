@@ -1,8 +1,7 @@
 import ArgumentParser
 import FoundationEssentials
 import Glibc
-import HoldfastClusterIdentity
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastController
 import HoldfastUtilities
 

@@ -1,8 +1,8 @@
 import HoldfastHolding
-import HoldfastJSON
 import HoldfastRPC
 import HoldfastTestSupport
 import HoldfastUtilities
+import HoldfastWire
 import Testing
 
 @testable import HoldfastClient

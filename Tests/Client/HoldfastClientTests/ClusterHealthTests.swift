@@ -1,4 +1,4 @@
-import HoldfastAPIMessages
+import HoldfastWire
 import Testing
 
 @testable import HoldfastClient

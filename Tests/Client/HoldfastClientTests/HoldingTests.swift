@@ -1,9 +1,9 @@
 import Dispatch
 import HoldfastHolding
-import HoldfastJSON
 import HoldfastRPC
 import HoldfastTestSupport
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 import MetricsTestKit
 import NIOCore

@@ -1,7 +1,6 @@
-import HoldfastAPIMessages
-import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 import NIOPosix
 import Testing
 

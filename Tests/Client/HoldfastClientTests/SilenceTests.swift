@@ -1,7 +1,7 @@
 import HoldfastHolding
-import HoldfastJSON
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 import Testing
 
 @testable import HoldfastClient

@@ -1,6 +1,5 @@
 import Foundation
-import HoldfastAPIMessages
-import HoldfastBackups
+import HoldfastWire
 import Testing
 
 @Suite struct BackupFileTests {

@@ -1,5 +1,5 @@
 import FoundationEssentials
-import HoldfastClusterIdentity
+import HoldfastController
 import HoldfastUtilities
 import NIOSSL
 import Testing

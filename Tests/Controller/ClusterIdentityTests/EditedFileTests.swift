@@ -3,7 +3,7 @@ import HoldfastTestSupport
 import NIOSSL
 import Testing
 
-@testable import HoldfastClusterIdentity
+@testable import HoldfastController
 
 @Suite("Secrets and certificates that an editor has saved") struct EditedFileTests {
     private func withFile<Value>(_ text: String, _ body: (String) throws -> Value) throws -> Value {

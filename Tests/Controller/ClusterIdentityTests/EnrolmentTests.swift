@@ -1,5 +1,5 @@
 import Foundation
-import HoldfastClusterIdentity
+import HoldfastController
 import NIOSSL
 import Testing
 

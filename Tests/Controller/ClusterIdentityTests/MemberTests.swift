@@ -1,5 +1,5 @@
 import FoundationEssentials
-import HoldfastClusterIdentity
+import HoldfastController
 import Testing
 
 @Suite struct MemberTests {

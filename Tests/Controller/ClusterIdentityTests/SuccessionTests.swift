@@ -1,4 +1,4 @@
-import HoldfastClusterIdentity
+import HoldfastController
 import Testing
 
 @Suite struct SuccessionTests {

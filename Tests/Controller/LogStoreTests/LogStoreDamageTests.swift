@@ -1,7 +1,7 @@
 import FoundationEssentials
 import Glibc
 import HoldfastConsensus
-import HoldfastLogStore
+import HoldfastController
 import HoldfastUtilities
 import Testing
 

@@ -1,7 +1,7 @@
 import HoldfastConsensus
 import Testing
 
-@testable import HoldfastLogStore
+@testable import HoldfastController
 
 @Suite struct LogStoreRulesTests {
     @Test("a new log contains term 1, no vote, and the configuration as entry 1")

@@ -3,7 +3,7 @@ import HoldfastConsensus
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastLogStore
+@testable import HoldfastController
 
 @Suite struct LostDataTests {
     /// The files of an open log as they would be after the process was killed, and the state that the log had

@@ -1,5 +1,5 @@
 import HoldfastConsensus
-import HoldfastLogStore
+import HoldfastController
 import Testing
 
 @Suite struct SlowedLogStoreTests {

@@ -1,7 +1,7 @@
 import FoundationEssentials
 import Glibc
 import HoldfastConsensus
-import HoldfastLogStore
+import HoldfastController
 
 /// A Raft log in a temporary directory. The directory is deleted when this object is deallocated.
 final class TemporaryLog: Sendable {

@@ -1,10 +1,9 @@
-import HoldfastClusterIdentity
 import HoldfastPeerTesting
 import NIOCore
 import NIOEmbedded
 import Testing
 
-@testable import HoldfastPeerLink
+@testable import HoldfastController
 
 /// The code under test is controller 1. Each test acts as the processes that claim to be controller 2.
 @Suite struct CopyTests {

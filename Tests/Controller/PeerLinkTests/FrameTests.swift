@@ -1,7 +1,7 @@
 import NIOCore
 import Testing
 
-@testable import HoldfastPeerLink
+@testable import HoldfastController
 
 @Suite struct FrameTests {
     private static func bytes(_ text: String = "text") -> ByteBuffer {

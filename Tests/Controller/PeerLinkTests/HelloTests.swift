@@ -1,12 +1,11 @@
-import HoldfastClusterIdentity
-import HoldfastFormats
+import HoldfastConsensus
 import HoldfastPeerTesting
 import HoldfastUtilities
 import NIOCore
 import NIOEmbedded
 import Testing
 
-@testable import HoldfastPeerLink
+@testable import HoldfastController
 
 @Suite struct HelloTests {
     /// A connection from controller 2 to controller 1, without a socket. The test acts as controller 2, and the code

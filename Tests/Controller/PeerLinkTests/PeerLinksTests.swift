@@ -1,5 +1,4 @@
 import FoundationEssentials
-import HoldfastClusterIdentity
 import HoldfastPeerTesting
 import HoldfastTestSupport
 import NIOCore
@@ -7,7 +6,7 @@ import NIOEmbedded
 import NIOPosix
 import Testing
 
-@testable import HoldfastPeerLink
+@testable import HoldfastController
 
 /// Collects the messages that a controller receives on one stream.
 private struct Inbox: Sendable {

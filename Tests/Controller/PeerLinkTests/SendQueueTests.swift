@@ -2,7 +2,7 @@ import HoldfastUtilities
 import NIOCore
 import Testing
 
-@testable import HoldfastPeerLink
+@testable import HoldfastController
 
 @Suite struct SendQueueTests {
     /// Decodes the frames that one write contains.

@@ -1,7 +1,7 @@
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastPeerLink
+@testable import HoldfastController
 
 @Suite struct TopicsTests {
     /// Collects the messages that one subscriber receives, each with the id of its publisher.

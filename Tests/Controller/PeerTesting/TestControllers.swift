@@ -1,8 +1,5 @@
 import FoundationEssentials
-package import HoldfastClusterIdentity
-package import HoldfastPeerLink
-import HoldfastRPCServer
-package import HoldfastResources
+package import HoldfastController
 import HoldfastUtilities
 package import Logging
 import NIOCore

@@ -1,4 +1,4 @@
-import HoldfastFairness
+import HoldfastLeases
 import Testing
 
 @Suite struct FairnessTests {

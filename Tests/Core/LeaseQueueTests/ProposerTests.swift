@@ -1,6 +1,4 @@
 import HoldfastConsensus
-import HoldfastFlowControl
-import HoldfastFormats
 import HoldfastLeases
 import Testing
 

@@ -1,4 +1,3 @@
-import HoldfastFlowControl
 import HoldfastLeases
 import Testing
 

@@ -1,4 +1,4 @@
-import HoldfastFormats
+import HoldfastConsensus
 import HoldfastLeases
 import HoldfastUtilities
 import Testing

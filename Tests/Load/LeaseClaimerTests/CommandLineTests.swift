@@ -1,7 +1,7 @@
 import ArgumentParser
 import FoundationEssentials
 import HoldfastClient
-import HoldfastCommandLineSupport
+import HoldfastCommandLine
 import HoldfastLoadReport
 import NIOCore
 import Testing

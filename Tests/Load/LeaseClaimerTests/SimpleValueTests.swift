@@ -1,4 +1,4 @@
-import HoldfastJSON
+import HoldfastWire
 import Testing
 
 @testable import leaseclaimer

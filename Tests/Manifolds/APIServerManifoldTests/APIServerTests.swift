@@ -1,17 +1,14 @@
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
-import HoldfastPeerLink
 import HoldfastRPC
-import HoldfastRPCServer
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 import NIOCore
 import NIOPosix
 import NIOSSL
 import Testing
 
-@testable import HoldfastAPIServerManifold
+@testable import HoldfastManifolds
 
 @Suite(.timeLimit(.minutes(1))) struct APIServerTests {
     private let claim: JSONValue = ["lease": "db", "holder": "a", "duration-ms": 30_000]

@@ -1,11 +1,11 @@
 import DependencyEngine
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
+import HoldfastWire
 import Testing
 
-@testable import HoldfastAPIServerManifold
+@testable import HoldfastManifolds
 
 @Suite(.timeLimit(.minutes(1))) struct CurrentIdentityTests {
     @Test("reading the current identity fails while none is provided, and then returns the provided one")

@@ -1,16 +1,15 @@
 import DependencyEngine
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastRPC
-import HoldfastResources
 import HoldfastTestSupport
+import HoldfastWire
 import Logging
 import NIOCore
 import NIOPosix
 import NIOSSL
 import Testing
 
-@testable import HoldfastAPIServerManifold
+@testable import HoldfastManifolds
 
 /// Runs the API server's manifold in a real engine, with fake workers as its inputs.
 @Suite(.timeLimit(.minutes(1))) struct EngineTests {

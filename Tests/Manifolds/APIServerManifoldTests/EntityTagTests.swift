@@ -1,6 +1,6 @@
 import Testing
 
-@testable import HoldfastAPIServerManifold
+@testable import HoldfastManifolds
 
 @Suite struct EntityTagTests {
     @Test(

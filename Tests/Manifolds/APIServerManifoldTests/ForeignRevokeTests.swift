@@ -1,12 +1,10 @@
-import HoldfastAPIMessages
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastResources
+import HoldfastWire
 import Testing
 
-@testable import HoldfastAPIServerManifold
+@testable import HoldfastManifolds
 
 @Suite("Only the holder releases", .timeLimit(.minutes(5))) struct ForeignRevokeTests {
     /// The example in docs/leases/api.md.

@@ -1,12 +1,11 @@
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastResources
+import HoldfastWire
 import NIOCore
 import Testing
 
-@testable import HoldfastAPIServerManifold
+@testable import HoldfastManifolds
 
 @Suite struct LoginTests {
     @Test("a session is freed when its connection has closed", arguments: [true, false])

@@ -1,8 +1,8 @@
-import HoldfastAPIMessages
-import HoldfastPeerLink
+import HoldfastController
+import HoldfastWire
 import Testing
 
-@testable import HoldfastAPIServerManifold
+@testable import HoldfastManifolds
 
 @Suite struct OpeningTests {
     /// Returns the option that `open` asks for first, and checks that this option is enough.

@@ -1,10 +1,9 @@
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastRPC
-import HoldfastResources
+import HoldfastWire
 import Testing
 
-@testable import HoldfastAPIServerManifold
+@testable import HoldfastManifolds
 
 @Suite struct OperatorFacadeTests {
     @Test("Status works without Raft, and includes Raft's status while Raft is available")

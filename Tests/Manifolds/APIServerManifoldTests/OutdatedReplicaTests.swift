@@ -1,12 +1,11 @@
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 import Testing
 
-@testable import HoldfastAPIServerManifold
+@testable import HoldfastManifolds
 
 /// A controller rejects some claims based on its own copy (replica) of the lease state. Tests these checks when that
 /// copy is out of date.

@@ -1,9 +1,9 @@
-import HoldfastJSON
 import HoldfastLeases
 import HoldfastRPC
+import HoldfastWire
 import Testing
 
-@testable import HoldfastAPIServerManifold
+@testable import HoldfastManifolds
 
 @Suite struct ParameterTests {
     private func message(_ body: () throws(RPCFailure) -> Void) -> String? {

@@ -1,16 +1,14 @@
 import DependencyEngine
 import FoundationEssentials
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastRPCServer
-import HoldfastResources
 import HoldfastTestSupport
+import HoldfastWire
 import Logging
 import Testing
 
-@testable import HoldfastAPIServerManifold
+@testable import HoldfastManifolds
 
 @Suite(.timeLimit(.minutes(5))) struct QuotaTests {
     private func services(_ leases: FakeLeases = FakeLeases(), _ configure: (inout APILimits) -> Void) throws

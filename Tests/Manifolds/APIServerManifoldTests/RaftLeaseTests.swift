@@ -1,13 +1,12 @@
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 import NIOPosix
 import Testing
 
-@testable import HoldfastAPIServerManifold
+@testable import HoldfastManifolds
 
 @Suite(.timeLimit(.minutes(1))) struct RaftLeaseTests {
     private static let granted = OperationResult.granted(

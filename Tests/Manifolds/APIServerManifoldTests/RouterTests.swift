@@ -1,14 +1,11 @@
-import HoldfastClusterIdentity
-import HoldfastPeerLink
-import HoldfastRPCServer
-import HoldfastResources
+import HoldfastController
 import HoldfastUtilities
 import NIOCore
 import NIOHTTP1
 import NIOSSL
 import Testing
 
-@testable import HoldfastAPIServerManifold
+@testable import HoldfastManifolds
 
 @Suite struct RouterTests {
     private let agent: TestServices

@@ -2,7 +2,7 @@ import HoldfastLeases
 import NIOCore
 import Testing
 
-@testable import HoldfastAPIServerManifold
+@testable import HoldfastManifolds
 
 @Suite struct SessionStateMachineTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)

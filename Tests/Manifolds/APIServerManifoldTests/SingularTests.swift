@@ -1,12 +1,11 @@
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 import Testing
 
-@testable import HoldfastAPIServerManifold
+@testable import HoldfastManifolds
 
 @Suite struct SingularTests {
     private func claim(_ agent: TestServices, claimant: JSONValue = "machine-0", _ duration: JSONValue = 60_000_000_000)

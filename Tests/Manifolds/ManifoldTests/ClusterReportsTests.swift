@@ -1,13 +1,11 @@
 import DependencyEngine
-import HoldfastAPIMessages
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastRPC
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 import Testing
 
-@testable import HoldfastClusterReportsManifold
+@testable import HoldfastManifolds
 
 @Suite struct ClusterReportsTests {
     /// Controller 1's view of a cluster in which it is the leader.

@@ -1,8 +1,8 @@
 import HoldfastConsensus
-import HoldfastResources
+import HoldfastController
 import Testing
 
-@testable import HoldfastHealthMonitorManifold
+@testable import HoldfastManifolds
 
 @Suite struct ControllerHealthTests {
     private let leader = FakeRaft(id: 1, leader: 1).status

@@ -1,9 +1,9 @@
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastTestSupport
 import Testing
 
-@testable import HoldfastGlobalClockUpdaterManifold
+@testable import HoldfastManifolds
 
 @Suite(.timeLimit(.minutes(10))) struct GlobalClockUpdaterTests {
     let clock = VirtualClock()

@@ -1,9 +1,9 @@
 import FoundationEssentials
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import Testing
 
-@testable import HoldfastHealthMonitorManifold
+@testable import HoldfastManifolds
 
 @Suite struct HealthEventTests {
     @Test("warnings begin at their thresholds, and repeat hourly for the disk and daily for the certificate")

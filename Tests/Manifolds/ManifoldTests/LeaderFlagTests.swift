@@ -1,9 +1,9 @@
 import DependencyEngine
-import HoldfastResources
+import HoldfastController
 import HoldfastTestSupport
 import Testing
 
-@testable import HoldfastLeaderFlagManifold
+@testable import HoldfastManifolds
 
 @Suite(.timeLimit(.minutes(10))) struct LeaderFlagTests {
     @Test("the flag is ready only on the serving leader, and contains its term")

@@ -1,10 +1,10 @@
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastTestSupport
-import HoldfastTiming
+import HoldfastUtilities
 import Testing
 
-@testable import HoldfastLeaseManagerManifold
+@testable import HoldfastManifolds
 
 @Suite(.timeLimit(.minutes(1))) struct LeaseManagerAdmissionTests {
     /// Starts a lease manager on a follower. In the replicated state, the holder `a` has the lease `db` for 30 more

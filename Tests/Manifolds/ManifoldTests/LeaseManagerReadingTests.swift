@@ -1,9 +1,9 @@
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastTestSupport
 import Testing
 
-@testable import HoldfastLeaseManagerManifold
+@testable import HoldfastManifolds
 
 @Suite(.timeLimit(.minutes(1))) struct LeaseManagerReadingTests {
     @Test("a check gets a read index from the leader, and reads the replica after that index is applied")

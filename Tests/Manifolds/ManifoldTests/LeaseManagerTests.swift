@@ -1,11 +1,10 @@
-import HoldfastFlowControl
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastTestSupport
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastLeaseManagerManifold
+@testable import HoldfastManifolds
 
 @Suite(.timeLimit(.minutes(1))) struct LeaseManagerTests {
     @Test("on the leader, operations are submitted to the operation hub with a deadline and a notAfter")

@@ -1,11 +1,11 @@
 import HoldfastConsensus
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastTestSupport
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastLeaseManagerManifold
+@testable import HoldfastManifolds
 
 @Suite(.timeLimit(.minutes(1))) struct LeaseManagerWaitingTests {
     /// Starts a lease manager on a follower. In the replicated state, the lease `db` is held for 30 more seconds.

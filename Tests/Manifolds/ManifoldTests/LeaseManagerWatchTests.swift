@@ -1,10 +1,10 @@
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastTestSupport
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastLeaseManagerManifold
+@testable import HoldfastManifolds
 
 @Suite(.timeLimit(.minutes(1))) struct LeaseManagerWatchTests {
     private let query = WatchQuery(namespace: "lease", model: "model", limit: 100)

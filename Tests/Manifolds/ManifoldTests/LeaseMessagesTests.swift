@@ -1,9 +1,7 @@
-import HoldfastFlowControl
 import HoldfastLeases
-import HoldfastResources
 import Testing
 
-@testable import HoldfastLeaseRoutes
+@testable import HoldfastController
 
 @Suite struct LeaseMessagesTests {
     private static func item(_ command: LeaseCommand?, _ number: UInt64 = 1, remaining: UInt32 = 9) -> LeaseRequest.Item

@@ -1,18 +1,13 @@
 import DependencyEngine
-import HoldfastFlowControl
 import HoldfastLeases
-import HoldfastPeerLink
 import HoldfastPeerTesting
-import HoldfastResources
 import HoldfastTestSupport
-import HoldfastTiming
 import HoldfastUtilities
 import NIOCore
 import Testing
 
-@testable import HoldfastLeaseRoutes
-@testable import HoldfastLeaseTransportManifold
-@testable import HoldfastRaftForwarderManifold
+@testable import HoldfastController
+@testable import HoldfastManifolds
 
 private let second = Leader(id: 2, address: "controller-2:17070")
 private let third = Leader(id: 3, address: "controller-3:17070")

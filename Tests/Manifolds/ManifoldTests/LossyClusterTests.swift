@@ -1,16 +1,11 @@
 import DependencyEngine
-import HoldfastFlowControl
 import HoldfastLeases
-import HoldfastResources
 import HoldfastTestSupport
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastLeaseManagerManifold
-@testable import HoldfastLeaseRoutes
-@testable import HoldfastLeaseTransportManifold
-@testable import HoldfastOperationHubManifold
-@testable import HoldfastRaftForwarderManifold
+@testable import HoldfastController
+@testable import HoldfastManifolds
 
 /// Applies all queued operations immediately, like the leader of a cluster with one controller.
 private final class ApplyingConsumer: OperationConsumer {

@@ -1,14 +1,14 @@
 import DependencyEngine
 import Foundation
+import HoldfastController
 import HoldfastLeases
 import HoldfastMetricsClient
-import HoldfastPrometheus
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 import Testing
 
-@testable import HoldfastMetricsManifold
+@testable import HoldfastManifolds
 
 @Suite struct MetricsTests {
     private let sources = MetricSources(

@@ -1,11 +1,10 @@
-import HoldfastFlowControl
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastTestSupport
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastOperationHubManifold
+@testable import HoldfastManifolds
 
 private final class Consumer: OperationConsumer {
     let wakes = Counter()

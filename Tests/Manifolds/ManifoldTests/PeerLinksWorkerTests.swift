@@ -1,13 +1,11 @@
 import DependencyEngine
-import HoldfastClusterIdentity
-import HoldfastPeerLink
+import HoldfastController
 import HoldfastPeerTesting
-import HoldfastResources
 import HoldfastTestSupport
 import NIOPosix
 import Testing
 
-@testable import HoldfastPeerLinksManifold
+@testable import HoldfastManifolds
 
 @Suite(.timeLimit(.minutes(10))) struct PeerLinksWorkerTests {
     @Test("connections stay open when the API server stops, and the next API server accepts new ones")

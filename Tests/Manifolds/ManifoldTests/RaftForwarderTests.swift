@@ -1,12 +1,10 @@
-import HoldfastFlowControl
 import HoldfastLeases
-import HoldfastResources
 import HoldfastTestSupport
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastLeaseRoutes
-@testable import HoldfastRaftForwarderManifold
+@testable import HoldfastController
+@testable import HoldfastManifolds
 
 @Suite(.timeLimit(.minutes(10))) struct RaftForwarderTests {
     private let clock = VirtualClock()

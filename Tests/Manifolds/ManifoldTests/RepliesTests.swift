@@ -1,5 +1,5 @@
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
 import Testing
 

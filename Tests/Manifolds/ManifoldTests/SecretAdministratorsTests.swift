@@ -1,8 +1,8 @@
 import FoundationEssentials
-import HoldfastClusterIdentity
 import HoldfastController
 import HoldfastLeases
 import Testing
+import holdfastd
 
 @Suite struct SecretAdministratorsTests {
     private static func administrator(_ hash: String) -> StoredAccount { .active(.admin, tokenHash: hash, models: [0]) }

@@ -1,6 +1,6 @@
-import HoldfastResources
+import HoldfastController
 import HoldfastTestSupport
-import HoldfastTiming
+import HoldfastUtilities
 import Testing
 
 @Suite(.timeLimit(.minutes(10))) struct SoonestTimerTests {

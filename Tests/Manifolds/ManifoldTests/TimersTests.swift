@@ -1,6 +1,5 @@
-import HoldfastResources
+import HoldfastController
 import HoldfastTestSupport
-import HoldfastTiming
 import HoldfastUtilities
 import Testing
 

@@ -1,18 +1,12 @@
 import DependencyEngine
 import DependencyEngineTesting
+import HoldfastController
 import HoldfastPeerTesting
-import HoldfastResources
 import HoldfastTestSupport
 import Logging
 import Testing
 
-@testable import HoldfastGlobalClockUpdaterManifold
-@testable import HoldfastLeaderFlagManifold
-@testable import HoldfastLeaseManagerManifold
-@testable import HoldfastLeaseTransportManifold
-@testable import HoldfastOperationHubManifold
-@testable import HoldfastPeerLinksManifold
-@testable import HoldfastRaftForwarderManifold
+@testable import HoldfastManifolds
 
 /// Runs several manifolds of the agent in an engine, to test that they work together. Simple workers provide their
 /// other inputs.

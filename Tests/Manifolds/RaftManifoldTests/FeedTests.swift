@@ -1,10 +1,10 @@
 import Foundation
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastRaftManifold
+@testable import HoldfastManifolds
 
 @Suite struct FeedTests {
     private static func entry(_ index: UInt64) -> LeaseEvents { LeaseEvents(index: index, events: [], gap: false) }

@@ -1,9 +1,9 @@
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastRaftManifold
+@testable import HoldfastManifolds
 
 /// Tests how the leader sets the global time of log entries, with a simulated clock.
 @Suite struct GlobalTimeTests {

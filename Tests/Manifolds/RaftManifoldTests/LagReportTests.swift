@@ -1,7 +1,7 @@
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastRaftManifold
+@testable import HoldfastManifolds
 
 @Suite struct LagReportTests {
     @Test("a controller is reported once when it is ten seconds behind, and once when it has caught up")

@@ -1,9 +1,9 @@
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastRaftManifold
+@testable import HoldfastManifolds
 
 @Suite struct LeaseReplicaTests {
     private func entry(_ id: UInt64, at clock: UInt64, _ command: LeaseCommand) -> [UInt8] {

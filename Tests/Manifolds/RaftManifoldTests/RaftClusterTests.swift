@@ -1,13 +1,12 @@
 import Glibc
-import HoldfastClusterIdentity
 import HoldfastConsensus
+import HoldfastController
 import HoldfastLeases
 import HoldfastPeerTesting
-import HoldfastResources
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastRaftManifold
+@testable import HoldfastManifolds
 
 @Suite(.serialized, .timeLimit(.minutes(2))) struct RaftClusterTests {
     @Test("three controllers elect one leader and apply the same operations")

@@ -1,13 +1,10 @@
 import DependencyEngine
-import HoldfastClusterIdentity
 import HoldfastConsensus
+import HoldfastController
 import HoldfastLeases
-import HoldfastLogStore
-import HoldfastPeerLink
-import HoldfastResources
 import Testing
 
-@testable import HoldfastRaftManifold
+@testable import HoldfastManifolds
 
 /// Tests what happens when Raft cannot read a log entry or a snapshot.
 @Suite(.serialized, .timeLimit(.minutes(1))) struct RaftHaltTests {

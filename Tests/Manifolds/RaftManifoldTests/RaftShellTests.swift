@@ -1,5 +1,5 @@
 import HoldfastConsensus
-import HoldfastResources
+import HoldfastController
 import HoldfastUtilities
 import Logging
 import NIOConcurrencyHelpers
@@ -8,7 +8,7 @@ import NIOPosix
 import Testing
 
 @testable import HoldfastLeases
-@testable import HoldfastRaftManifold
+@testable import HoldfastManifolds
 
 @Suite(.timeLimit(.minutes(1))) struct RaftShellTests {
     @Test("a halt is reported even if the pending save of the term and the vote fails")

@@ -1,14 +1,11 @@
 import DependencyEngine
-import HoldfastClusterIdentity
 import HoldfastConsensus
+import HoldfastController
 import HoldfastLeases
-import HoldfastLogStore
-import HoldfastPeerLink
-import HoldfastResources
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastRaftManifold
+@testable import HoldfastManifolds
 
 @Suite(.serialized, .timeLimit(.minutes(2))) struct RaftWorkerTests {
     @Test("a single controller leads its cluster, and clock ticks advance global time, but not faster than real time")

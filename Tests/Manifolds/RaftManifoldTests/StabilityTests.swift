@@ -1,6 +1,6 @@
 import Testing
 
-@testable import HoldfastRaftManifold
+@testable import HoldfastManifolds
 
 @Suite struct StabilityTests {
     /// Simulates a controller that starts at second 100, and that freezes or has a stalled disk in the given seconds.

@@ -1,9 +1,8 @@
-import HoldfastClusterIdentity
+import HoldfastController
 import HoldfastLeases
 import HoldfastPeerTesting
-import HoldfastResources
 
-@testable import HoldfastRaftManifold
+@testable import HoldfastManifolds
 
 /// Controllers in one process that are connected by real sockets with TLS.
 struct TestCluster: Sendable {

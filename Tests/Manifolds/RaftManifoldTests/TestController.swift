@@ -1,18 +1,15 @@
 import DependencyEngine
 import FoundationEssentials
-import HoldfastClusterIdentity
 import HoldfastConsensus
+import HoldfastController
 import HoldfastLeases
-import HoldfastLogStore
-import HoldfastPeerLink
 import HoldfastPeerTesting
-import HoldfastResources
 import HoldfastUtilities
 import Logging
 import NIOCore
 import NIOPosix
 
-@testable import HoldfastRaftManifold
+@testable import HoldfastManifolds
 
 /// An entry was not applied in time, or the controller has stopped.
 struct NotApplied: Error {}

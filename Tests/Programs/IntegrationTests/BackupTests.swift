@@ -1,6 +1,6 @@
 import Foundation
 import HoldfastClient
-import HoldfastClusterIdentity
+import HoldfastController
 import HoldfastTestSupport
 import Testing
 

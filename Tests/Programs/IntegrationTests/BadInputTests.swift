@@ -1,10 +1,10 @@
 import DependencyEngine
 import EngineAgent
 import Foundation
-import HoldfastClusterIdentity
 import HoldfastController
 import HoldfastTestSupport
 import Testing
+import holdfastd
 
 @Suite(.serialized) struct BadInputTests {
     /// Starts controller 1 and waits until it ends. Returns its exit status and its log.

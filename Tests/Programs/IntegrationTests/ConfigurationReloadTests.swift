@@ -1,10 +1,9 @@
 import DependencyEngine
 import EngineAgent
 import Foundation
-import HoldfastController
-import HoldfastSettings
 import Logging
 import Testing
+import holdfastd
 
 @Suite struct ConfigurationReloadTests {
     private func load(_ members: String) throws -> LoadedSettings<ControllerConfiguration> {

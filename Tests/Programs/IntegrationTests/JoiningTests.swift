@@ -1,10 +1,10 @@
 import Foundation
 import HoldfastClient
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastRPC
 import HoldfastTestSupport
 import HoldfastUtilities
+import HoldfastWire
 import NIOHTTP1
 import NIOPosix
 import NIOSSL

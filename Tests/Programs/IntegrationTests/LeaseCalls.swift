@@ -1,5 +1,5 @@
-import HoldfastJSON
 import HoldfastRPC
+import HoldfastWire
 import Testing
 
 /// The result of a call for a single lease.

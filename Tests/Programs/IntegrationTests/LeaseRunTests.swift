@@ -1,8 +1,8 @@
 import Foundation
 import HoldfastClient
-import HoldfastJSON
 import HoldfastRPC
 import HoldfastTestSupport
+import HoldfastWire
 import Testing
 
 @Suite(.serialized, .timeLimit(.minutes(5))) struct LeaseRunTests {

@@ -1,12 +1,11 @@
 import Foundation
-import HoldfastBackups
 import HoldfastClient
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastMetricsClient
 import HoldfastRPC
 import HoldfastTestSupport
 import HoldfastUtilities
+import HoldfastWire
 import NIOCore
 import Testing
 

@@ -1,8 +1,8 @@
-import HoldfastJSON
 import HoldfastMetricsClient
 import HoldfastRPC
 import HoldfastTestSupport
 import HoldfastUtilities
+import HoldfastWire
 import NIOCore
 import NIOHTTP1
 import Testing

@@ -1,5 +1,5 @@
 import Foundation
-import HoldfastClusterIdentity
+import HoldfastController
 import Testing
 
 /// Tests what `docs/cluster/network.md` describes.

@@ -1,4 +1,4 @@
-import HoldfastClusterIdentity
+import HoldfastController
 import HoldfastTestSupport
 import Testing
 

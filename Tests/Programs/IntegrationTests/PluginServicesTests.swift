@@ -4,14 +4,13 @@ import DependencyEngine
 import EngineAgent
 import Foundation
 import HoldfastClient
-import HoldfastClusterIdentity
-import HoldfastPrometheus
-import HoldfastSettings
+import HoldfastController
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 import Testing
 
-@testable import HoldfastController
+@testable import holdfastd
 
 /// Tests what plugins can need from the agent. A complete agent runs in this process, but without a plugin: the test
 /// itself installs a manifold that needs these resources.

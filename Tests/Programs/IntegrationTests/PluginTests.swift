@@ -1,9 +1,9 @@
 import Foundation
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastMetricsClient
 import HoldfastRPC
 import HoldfastTestSupport
+import HoldfastWire
 import Testing
 
 @Suite(.serialized) struct PluginTests {

@@ -1,12 +1,11 @@
 import EngineAgent
 import Foundation
-import HoldfastClusterIdentity
 import HoldfastController
-import HoldfastJSON
 import HoldfastRPC
-import HoldfastSettings
 import HoldfastTestSupport
+import HoldfastWire
 import Testing
+import holdfastd
 
 /// Tests the agent as a service without systemd. See also `PackageTests`.
 @Suite(.serialized, .timeLimit(.minutes(5))) struct ServiceTests {

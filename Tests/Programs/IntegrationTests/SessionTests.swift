@@ -1,9 +1,9 @@
 import HoldfastClient
-import HoldfastJSON
 import HoldfastMetricsClient
 import HoldfastRPC
 import HoldfastTestSupport
 import HoldfastUtilities
+import HoldfastWire
 import NIOCore
 import Testing
 

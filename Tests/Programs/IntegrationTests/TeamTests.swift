@@ -1,11 +1,11 @@
 import Foundation
 import HoldfastClient
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastUtilities
+import HoldfastWire
 import Testing
 
-@testable import HoldfastAPIServerManifold
+@testable import HoldfastManifolds
 
 @Suite(.serialized, .timeLimit(.minutes(10))) struct TeamTests {
     @Test("no method shows or changes anything of a model for an account of another one")

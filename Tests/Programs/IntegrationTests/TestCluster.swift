@@ -1,15 +1,15 @@
 import Foundation
 import HoldfastClient
-import HoldfastClusterIdentity
 import HoldfastController
-import HoldfastJSON
 import HoldfastMetricsClient
 import HoldfastRPC
 import HoldfastTestSupport
 import HoldfastUtilities
+import HoldfastWire
 import NIOPosix
 import NIOSSL
 import Testing
+import holdfastd
 
 /// A cluster whose controllers are real processes on free ports, with their files in a new directory.
 final class TestCluster {

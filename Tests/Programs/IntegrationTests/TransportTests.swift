@@ -1,8 +1,8 @@
 import Foundation
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastRPC
 import HoldfastTestSupport
+import HoldfastWire
 import Testing
 
 @Suite(.serialized) struct TransportTests {

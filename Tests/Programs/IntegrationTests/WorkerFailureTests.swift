@@ -1,6 +1,6 @@
-import HoldfastJSON
 import HoldfastRPC
 import HoldfastTestSupport
+import HoldfastWire
 import Testing
 
 @Suite(.serialized) struct WorkerFailureTests {

@@ -1,5 +1,5 @@
-import HoldfastClusterIdentity
 import HoldfastConsensus
+import HoldfastController
 import Testing
 
 @testable import HoldfastLeases

@@ -1,16 +1,13 @@
 import Foundation
-import HoldfastAPIMessages
-import HoldfastBackups
 import HoldfastClient
 import HoldfastConsensus
-import HoldfastFormats
 import HoldfastLeases
-import HoldfastLogStore
+import HoldfastWire
 import Testing
 
 @testable import EngineAgent
-@testable import HoldfastClusterIdentity
 @testable import HoldfastController
+@testable import holdfastd
 
 /// Opens each sample with the readers of this release, and compares everything that they return with `expected`.
 @Suite struct SampleContentTests {

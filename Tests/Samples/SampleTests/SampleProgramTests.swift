@@ -1,9 +1,9 @@
 import Foundation
 import HoldfastClient
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastRPC
 import HoldfastTestSupport
+import HoldfastWire
 import NIOCore
 import NIOPosix
 import NIOSSL

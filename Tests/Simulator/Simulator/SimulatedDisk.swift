@@ -1,6 +1,5 @@
 import DequeModule
 package import HoldfastConsensus
-import HoldfastFlowControl
 import HoldfastLeases
 import HoldfastUtilities
 

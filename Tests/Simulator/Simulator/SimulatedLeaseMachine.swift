@@ -1,5 +1,4 @@
 package import HoldfastConsensus
-import HoldfastFormats
 package import HoldfastLeases
 
 /// The replicated state machine of a simulated controller. It contains a real `LeaseState`.

@@ -1,5 +1,4 @@
 import HoldfastConsensus
-import HoldfastFlowControl
 import HoldfastLeases
 import HoldfastUtilities
 

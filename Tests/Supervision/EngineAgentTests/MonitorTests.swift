@@ -1,7 +1,7 @@
 import DependencyEngine
 import DependencyEngineTesting
-import HoldfastPrometheus
 import HoldfastTestSupport
+import HoldfastWire
 import NIOHTTP1
 import Testing
 

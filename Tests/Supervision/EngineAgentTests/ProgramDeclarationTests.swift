@@ -6,7 +6,6 @@ import Logging
 import Testing
 
 @testable import EngineAgent
-@testable import HoldfastSettings
 
 @Suite(.timeLimit(.minutes(5))) struct ProgramDeclarationTests {
     private static let valid = #"{"command": ["sleep", "999"], "needs": ["port"]}"#

@@ -6,7 +6,6 @@ import Logging
 import Testing
 
 @testable import EngineAgent
-@testable import HoldfastSettings
 
 @Suite(.timeLimit(.minutes(10))) struct ReloadTests {
     struct Queue: AgentSettings {

@@ -4,7 +4,6 @@ import HoldfastUtilities
 import Testing
 
 @testable import EngineAgent
-@testable import HoldfastSettings
 
 @Suite struct SettingsTests {
     struct Settings: AgentSettings {

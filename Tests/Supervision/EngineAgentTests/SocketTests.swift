@@ -1,6 +1,6 @@
 import FoundationEssentials
 import Glibc
-import HoldfastAgentCommands
+import HoldfastCommandLine
 import HoldfastTestSupport
 import Logging
 import NIOCore

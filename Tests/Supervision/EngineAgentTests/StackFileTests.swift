@@ -2,7 +2,7 @@ import DependencyEngine
 import FoundationEssentials
 import Testing
 
-@testable import HoldfastStackFiles
+@testable import EngineAgent
 
 @Suite struct StackFileTests {
     @discardableResult

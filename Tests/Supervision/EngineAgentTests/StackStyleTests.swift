@@ -2,7 +2,7 @@ import HoldfastTestSupport
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastStackFiles
+@testable import EngineAgent
 
 /// Writes random stacks in the styles of different people, editors and generators.
 @Suite struct StackStyleTests {

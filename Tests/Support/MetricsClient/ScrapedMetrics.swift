@@ -1,4 +1,4 @@
-package import HoldfastPrometheus
+package import HoldfastWire
 
 /// A parsed page of metrics. The parser is strict, so that tests find errors that Prometheus would reject.
 package struct ScrapedMetrics: Sendable {

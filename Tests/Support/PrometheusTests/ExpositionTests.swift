@@ -2,7 +2,7 @@ import HoldfastMetricsClient
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastPrometheus
+@testable import HoldfastWire
 
 @Suite struct ExpositionTests {
     @Test func `a page has the OpenMetrics format`() {

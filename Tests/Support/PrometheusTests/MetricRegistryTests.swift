@@ -2,7 +2,7 @@ import CoreMetrics
 import HoldfastMetricsClient
 import Testing
 
-@testable import HoldfastPrometheus
+@testable import HoldfastWire
 
 @Suite struct MetricRegistryTests {
     private let registry = MetricRegistry(prefix: "holdfast_", builtIn: ["engine_starts": "Starts."], seriesLimit: 60)

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import HoldfastPrometheus
+@testable import HoldfastWire
 
 @Test("open files are counted if the kernel does not report their number")
 func openDescriptorsOfOldKernel() throws {

@@ -1,8 +1,8 @@
 import Glibc
-import HoldfastListening
+import HoldfastController
 import HoldfastRPC
-import HoldfastRPCServer
 import HoldfastTestSupport
+import HoldfastWire
 import Logging
 import NIOCore
 import NIOPosix

@@ -4,8 +4,8 @@ import NIOCore
 import NIOPosix
 import Testing
 
+@testable import HoldfastController
 @testable import HoldfastRPC
-@testable import HoldfastRPCServer
 
 @Suite(.timeLimit(.minutes(5))) struct AddressTests {
     private let loop = MultiThreadedEventLoopGroup.singleton.any()

@@ -1,10 +1,10 @@
-import HoldfastJSON
+import HoldfastWire
 import NIOCore
 import NIOEmbedded
 import Testing
 
+@testable import HoldfastController
 @testable import HoldfastRPC
-@testable import HoldfastRPCServer
 
 @Suite("Calls that may wait for others")
 struct DelayedCallTests {

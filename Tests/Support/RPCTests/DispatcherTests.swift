@@ -1,11 +1,11 @@
-import HoldfastJSON
 import HoldfastUtilities
+import HoldfastWire
 import NIOCore
 import NIOEmbedded
 import Testing
 
+@testable import HoldfastController
 @testable import HoldfastRPC
-@testable import HoldfastRPCServer
 
 @Suite("Passing requests to a handler")
 struct DispatcherTests {

@@ -3,8 +3,8 @@ import NIOCore
 import NIOPosix
 import Testing
 
+@testable import HoldfastController
 @testable import HoldfastRPC
-@testable import HoldfastRPCServer
 
 @Suite struct EventLoopQueueTests {
     @Test("values from another event loop wait for the end of its task, but do not delay the receiver's own values")

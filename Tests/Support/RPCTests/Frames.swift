@@ -1,5 +1,5 @@
+import HoldfastController
 import HoldfastRPC
-import HoldfastRPCServer
 import NIOCore
 import NIOEmbedded
 import NIOWebSocket

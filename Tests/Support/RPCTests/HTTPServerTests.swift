@@ -1,6 +1,6 @@
-import HoldfastJSON
 import HoldfastTestSupport
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 import NIOCore
 import NIOHTTP1
@@ -9,8 +9,8 @@ import NIOSSL
 import NIOWebSocket
 import Testing
 
+@testable import HoldfastController
 @testable import HoldfastRPC
-@testable import HoldfastRPCServer
 
 @Suite("The server with valid and invalid clients", .timeLimit(.minutes(10)))
 struct HTTPServerTests {

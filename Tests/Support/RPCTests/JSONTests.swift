@@ -2,9 +2,9 @@ import HoldfastUtilities
 import NIOCore
 import Testing
 
-@testable import HoldfastJSON
+@testable import HoldfastController
 @testable import HoldfastRPC
-@testable import HoldfastRPCServer
+@testable import HoldfastWire
 
 @Suite("JSON")
 struct JSONTests {

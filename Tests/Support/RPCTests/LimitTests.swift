@@ -1,6 +1,6 @@
-import HoldfastJSON
 import HoldfastTestSupport
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 import NIOCore
 import NIOEmbedded
@@ -8,8 +8,8 @@ import NIOHTTP1
 import NIOWebSocket
 import Testing
 
+@testable import HoldfastController
 @testable import HoldfastRPC
-@testable import HoldfastRPCServer
 
 @Suite("The limits of the server", .timeLimit(.minutes(10)))
 struct LimitTests {

@@ -1,10 +1,10 @@
-import HoldfastJSON
 import HoldfastUtilities
+import HoldfastWire
 import NIOSSL
 import Testing
 
+@testable import HoldfastController
 @testable import HoldfastRPC
-@testable import HoldfastRPCServer
 
 @Suite("The listening socket", .timeLimit(.minutes(10)))
 struct ListenerTests {

@@ -1,9 +1,9 @@
-import HoldfastJSON
+import HoldfastWire
 import NIOCore
 import Testing
 
+@testable import HoldfastController
 @testable import HoldfastRPC
-@testable import HoldfastRPCServer
 
 @Suite("RPC messages")
 struct MessageTests {

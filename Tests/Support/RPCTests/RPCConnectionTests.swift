@@ -1,6 +1,6 @@
-import HoldfastJSON
 import HoldfastTestSupport
 import HoldfastUtilities
+import HoldfastWire
 import NIOCore
 import NIOHTTP1
 import NIOPosix
@@ -8,8 +8,8 @@ import NIOSSL
 import NIOWebSocket
 import Testing
 
+@testable import HoldfastController
 @testable import HoldfastRPC
-@testable import HoldfastRPCServer
 
 @Suite("Calls over a real connection", .timeLimit(.minutes(10)))
 struct RPCConnectionTests {

@@ -1,5 +1,5 @@
-import HoldfastJSON
 import HoldfastTestSupport
+import HoldfastWire
 import Logging
 import NIOCore
 import NIOHTTP1
@@ -7,8 +7,8 @@ import NIOPosix
 import NIOSSL
 import NIOWebSocket
 
+@testable import HoldfastController
 @testable import HoldfastRPC
-@testable import HoldfastRPCServer
 
 /// A server on a free port of the loopback interface, and clients for it.
 struct ServerFixture {

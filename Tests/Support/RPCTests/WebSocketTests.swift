@@ -3,8 +3,8 @@ import NIOEmbedded
 import NIOWebSocket
 import Testing
 
+@testable import HoldfastController
 @testable import HoldfastRPC
-@testable import HoldfastRPCServer
 
 @Suite("WebSocket frames")
 struct WebSocketTests {

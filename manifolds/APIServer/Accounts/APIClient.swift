@@ -1,9 +1,8 @@
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastRPCServer
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 
 /// A client that has logged in, and the operations that its role permits. Thread-safe.
 final class APIClient: Sendable {

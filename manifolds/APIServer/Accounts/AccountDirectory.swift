@@ -1,10 +1,8 @@
 import DependencyEngine
 import FoundationEssentials
-import HoldfastClusterIdentity
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastRPCServer
-import HoldfastResources
 import HoldfastUtilities
 import Logging
 

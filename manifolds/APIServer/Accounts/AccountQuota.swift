@@ -1,8 +1,7 @@
 import DequeModule
-import HoldfastFairness
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastRPCServer
 import HoldfastUtilities
 
 /// Counts the connections, waiting calls and large reads of all accounts together on this controller. Thread-safe.

@@ -1,6 +1,5 @@
-import HoldfastClusterIdentity
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 
 struct APIAccount: Sendable, Hashable {
     /// The account's name, which is a tag in Juju's notation, such as `user-alice` or `application-mysql`. If the

@@ -1,6 +1,6 @@
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastResources
 import HoldfastUtilities
 import Logging
 

@@ -1,10 +1,9 @@
 import DependencyEngine
-import HoldfastAPIMessages
-import HoldfastClusterIdentity
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 
 // The cluster records the address of each removed controller, to keep that controller from joining again when its data
 // is deleted.

@@ -1,10 +1,8 @@
 import DependencyEngine
-import HoldfastAPIMessages
-import HoldfastClusterIdentity
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastRPCServer
-import HoldfastResources
+import HoldfastWire
 
 extension Facade {
     /// `Account` version 1, with which administrators manage accounts.

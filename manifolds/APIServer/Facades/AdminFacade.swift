@@ -1,10 +1,9 @@
 import FoundationEssentials
-import HoldfastAPIMessages
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
 import HoldfastUtilities
+import HoldfastWire
 
 extension Facade {
     /// `Admin` version 3, with which clients log in. `APISession` handles log-ins itself until one has succeeded. The

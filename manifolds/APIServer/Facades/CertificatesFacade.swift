@@ -1,8 +1,8 @@
 import FoundationEssentials
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
+import HoldfastWire
 
 extension Facade {
     /// `Certificates` version 1, with which administrators see and replace the certificates of one controller.

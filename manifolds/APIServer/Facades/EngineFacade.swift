@@ -1,9 +1,7 @@
-import HoldfastAPIMessages
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastRPCServer
-import HoldfastResources
+import HoldfastWire
 
 extension Facade {
     /// `Engine` version 1, with which operators query and control this controller's workers.

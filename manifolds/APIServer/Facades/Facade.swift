@@ -1,9 +1,8 @@
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastRPCServer
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 import NIOCore
 
 /// A group of API methods with a name and a version. As in Juju, clients name the facade, its version and the method in

@@ -1,10 +1,8 @@
 import DependencyEngine
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastRPCServer
-import HoldfastResources
+import HoldfastWire
 import NIOCore
 
 // The facades through which Juju's agents and controllers claim leases. Juju's clients compare some error codes and

@@ -1,8 +1,7 @@
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastRPC
-import HoldfastRPCServer
 import HoldfastUtilities
+import HoldfastWire
 
 extension Facade {
     /// The methods that python-libjuju calls in `Controller.connect` and `Model.connect`. Each facade is offered in two

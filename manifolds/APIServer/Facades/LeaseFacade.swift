@@ -1,8 +1,7 @@
 import DependencyEngine
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastRPCServer
-import HoldfastResources
 
 extension Facade {
     /// `Lease` version 1, with which clients use leases. Most calls have a list of items, and each item gets its own

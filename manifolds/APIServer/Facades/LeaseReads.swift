@@ -1,10 +1,9 @@
 import DependencyEngine
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastRPCServer
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 import NIOCore
 
 /// The read-only methods of the `Lease` facade.

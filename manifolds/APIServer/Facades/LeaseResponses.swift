@@ -1,7 +1,7 @@
-package import HoldfastJSON
+import HoldfastController
 package import HoldfastLeases
 import HoldfastRPC
-import HoldfastResources
+package import HoldfastWire
 import NIOCore
 
 // Writes the responses of the `Lease` facade. They are written directly as text, without creating a `JSONValue`,

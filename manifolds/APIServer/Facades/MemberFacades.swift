@@ -1,12 +1,10 @@
 import DependencyEngine
 import FoundationEssentials
-import HoldfastAPIMessages
-import HoldfastClusterIdentity
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastRPCServer
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 
 extension Facade {
     /// `Members` version 1, with which administrators manage the controllers. Only the leader changes the members.

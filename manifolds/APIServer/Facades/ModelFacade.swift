@@ -1,10 +1,9 @@
 import DependencyEngine
 import FoundationEssentials
-import HoldfastAPIMessages
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastRPCServer
-import HoldfastResources
+import HoldfastWire
 
 extension Facade {
     /// `Model` version 1. Users list their models. Administrators add and remove models, and control which accounts can

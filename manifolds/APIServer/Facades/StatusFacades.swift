@@ -1,11 +1,8 @@
 import DependencyEngine
-import HoldfastAPIMessages
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastRPCServer
-import HoldfastResources
+import HoldfastWire
 import NIOCore
 
 extension Facade {

@@ -1,8 +1,7 @@
-import HoldfastAPIMessages
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastRPCServer
+import HoldfastWire
 
 /// The implementation of an `APIMethod`. It receives decoded parameters, and returns a value that the server encodes.
 struct TypedMethod: Sendable {

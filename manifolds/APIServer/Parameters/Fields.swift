@@ -1,5 +1,5 @@
-import HoldfastJSON
 import HoldfastRPC
+import HoldfastWire
 
 /// Reads the fields of a JSON object. If a field is invalid, the error message names the field and its rule.
 ///

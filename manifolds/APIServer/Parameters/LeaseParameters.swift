@@ -1,8 +1,7 @@
-import HoldfastAPIMessages
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastResources
+import HoldfastWire
 
 /// The limits for the parameters of API calls. The limits that every replica checks are in `LeaseLimits`.
 enum LeaseCallLimits {

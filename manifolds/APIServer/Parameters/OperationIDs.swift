@@ -1,8 +1,8 @@
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 import Synchronization
 
 /// Generates the ids of operations that one client sent without an id. Thread-safe.

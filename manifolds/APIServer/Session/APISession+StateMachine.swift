@@ -1,4 +1,4 @@
-import HoldfastRPCServer
+import HoldfastController
 package import NIOCore
 
 /// The limits of one connection.

@@ -1,11 +1,9 @@
 import DependencyEngine
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastRPCServer
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 import NIOCore
 import NIOHTTP1
 import NIOSSL

@@ -1,6 +1,6 @@
-import HoldfastJSON
+import HoldfastController
 import HoldfastRPC
-import HoldfastRPCServer
+import HoldfastWire
 import NIOCore
 import NIOHTTP1
 

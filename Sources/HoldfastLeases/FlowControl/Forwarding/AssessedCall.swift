@@ -1,5 +1,3 @@
-package import HoldfastLeases
-
 /// A client's call, together with an `Assessment` of how urgent and how costly each operation is. The assessments come
 /// from this controller's replica. A call without operations is a linearizable read.
 package struct AssessedCall: Sendable {

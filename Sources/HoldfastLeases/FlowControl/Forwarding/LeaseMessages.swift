@@ -1,4 +1,3 @@
-package import HoldfastLeases
 package import HoldfastUtilities
 
 /// Operations and reads that a controller sends to the leader.

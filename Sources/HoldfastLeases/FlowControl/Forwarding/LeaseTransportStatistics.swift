@@ -1,4 +1,3 @@
-package import HoldfastLeases
 import HoldfastUtilities
 
 /// Statistics about the operations that this controller has forwarded to the leader since its `LeaseTransportWorker`

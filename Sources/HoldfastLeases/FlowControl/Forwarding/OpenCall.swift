@@ -1,4 +1,3 @@
-import HoldfastLeases
 import HoldfastUtilities
 
 /// A client's call that waits in the `Outbox` for the leader's answers, with the progress of each of its operations.

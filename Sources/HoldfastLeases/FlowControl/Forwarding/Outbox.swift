@@ -1,6 +1,4 @@
 import HeapModule
-import HoldfastFairness
-package import HoldfastLeases
 package import HoldfastUtilities
 
 /// Stores the calls of one controller's clients until each operation has an outcome, and decides when operations are

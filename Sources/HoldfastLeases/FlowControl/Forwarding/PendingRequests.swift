@@ -1,4 +1,3 @@
-package import HoldfastLeases
 package import HoldfastUtilities
 
 /// Tracks the operations that this controller forwards to the leader, until each has an outcome. Operations are first

@@ -1,5 +1,3 @@
-package import HoldfastLeases
-
 /// How operations reach the leader from this controller.
 package enum Route: Sendable, Hashable {
     /// This controller is the leader and accepts operations.

@@ -1,5 +1,3 @@
-package import HoldfastLeases
-
 extension Submission: QueuedPayload {}
 
 /// The submissions for one log entry.

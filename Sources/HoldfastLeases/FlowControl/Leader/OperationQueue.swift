@@ -1,5 +1,3 @@
-import HoldfastLeases
-
 /// The data that the caller stores with each queued operation. The queue returns it when the operation leaves the
 /// queue.
 @usableFromInline package protocol QueuedPayload: Sendable {

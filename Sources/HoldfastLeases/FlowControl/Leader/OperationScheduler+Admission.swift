@@ -1,6 +1,3 @@
-import HoldfastFairness
-import HoldfastLeases
-
 // The cluster's admission policy: these functions decide whether a new operation is accepted. An operation that would
 // have to wait too long is rejected immediately, because that costs less than rejecting it later.
 extension OperationScheduler {

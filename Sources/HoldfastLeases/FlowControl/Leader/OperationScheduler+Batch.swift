@@ -1,5 +1,3 @@
-import HoldfastFairness
-import HoldfastLeases
 import HoldfastUtilities
 
 // Selects the operations for the next log entry.

@@ -1,6 +1,3 @@
-import HoldfastFairness
-import HoldfastLeases
-
 /// Decides which operations are accepted, which ones go into the next log entry, and which ones are rejected.
 ///
 /// Each queued operation has a *slot*, which is a number. The scheduler stores only the properties that it needs, as a

@@ -1,4 +1,3 @@
-package import HoldfastLeases
 package import HoldfastUtilities
 
 /// Statistics about the operation queue, for metrics.

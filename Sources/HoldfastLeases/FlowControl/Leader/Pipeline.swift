@@ -1,5 +1,3 @@
-package import HoldfastLeases
-
 /// The log entries that a leader has proposed but not applied yet. Decides when the leader may propose another one.
 ///
 /// The leader proposes a new entry without waiting for earlier entries to commit. So an operation takes only one round

@@ -1,6 +1,4 @@
 package import HoldfastConsensus
-package import HoldfastFormats
-package import HoldfastLeases
 
 /// Decides when a leader proposes a log entry, which global time and format the entry has, and what the callers of
 /// a failed proposal receive.

@@ -1,5 +1,3 @@
-package import HoldfastLeases
-
 /// The properties of an operation that the queue needs to order it, and to decide whether to accept it.
 @usableFromInline package struct QueuedOperation: Sendable {
     var assessment: Assessment

@@ -1,5 +1,3 @@
-import HoldfastLeases
-
 /// Stores the properties of the queued operations. Each operation is in a slot with a number. The queues contain
 /// only these numbers, so they need no memory allocation for each operation.
 struct SlotStorage: Sendable {

@@ -1,6 +1,3 @@
-import HoldfastFairness
-import HoldfastLeases
-
 /// Divides the space for stored results among the accounts. Replicas store the result of each operation for some time,
 /// to recognize retries. Without this division, one account could fill the space, and the replicas would reject the
 /// operations of all accounts.

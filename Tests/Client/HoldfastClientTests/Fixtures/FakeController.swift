@@ -1,8 +1,8 @@
-import HoldfastJSON
+import HoldfastController
 import HoldfastRPC
-import HoldfastRPCServer
 import HoldfastTestSupport
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 import NIOCore
 import NIOHTTP1

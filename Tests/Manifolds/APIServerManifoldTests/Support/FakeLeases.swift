@@ -1,11 +1,11 @@
-import HoldfastJSON
+import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 import NIOCore
 
-@testable import HoldfastAPIServerManifold
+@testable import HoldfastManifolds
 
 /// A fake lease manager. It returns the results that its `Script` defines, and records the calls.
 final class FakeLeases: LeaseService {

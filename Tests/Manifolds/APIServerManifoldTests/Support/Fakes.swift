@@ -1,6 +1,5 @@
-import HoldfastFlowControl
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
 
 /// A fake Raft service with a fixed status.

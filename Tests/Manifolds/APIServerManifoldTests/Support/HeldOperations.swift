@@ -1,6 +1,5 @@
-import HoldfastFlowControl
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
 
 /// A fake `OperationHub` (the queue through which lease operations reach Raft) that stores the submitted operations, so

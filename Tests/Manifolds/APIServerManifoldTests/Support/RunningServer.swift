@@ -1,17 +1,15 @@
 import DependencyEngine
-import HoldfastClusterIdentity
-import HoldfastJSON
-import HoldfastPeerLink
+import HoldfastController
 import HoldfastRPC
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 import NIOCore
 import NIOHTTP1
 import NIOPosix
 import NIOSSL
 
-@testable import HoldfastAPIServerManifold
+@testable import HoldfastManifolds
 
 /// An API server worker that runs on a free port, without an engine.
 struct RunningServer {

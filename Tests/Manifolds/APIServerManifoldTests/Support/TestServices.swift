@@ -1,16 +1,14 @@
 import DependencyEngine
-import HoldfastClusterIdentity
-import HoldfastJSON
+import HoldfastController
 import HoldfastRPC
-import HoldfastRPCServer
-import HoldfastResources
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 import NIOCore
 import NIOPosix
 
-@testable import HoldfastAPIServerManifold
 @testable import HoldfastLeases
+@testable import HoldfastManifolds
 
 /// The services that an API server uses. Tests can replace the identity, the lease manager, Raft and the metrics while
 /// the server runs.

@@ -1,5 +1,5 @@
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
 
 /// A Raft service whose status and log the test controls.

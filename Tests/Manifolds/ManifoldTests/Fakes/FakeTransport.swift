@@ -1,6 +1,5 @@
-import HoldfastFlowControl
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastTestSupport
 import HoldfastUtilities
 

@@ -1,12 +1,11 @@
 import DependencyEngine
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastTestSupport
-import HoldfastTiming
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastLeaseManagerManifold
+@testable import HoldfastManifolds
 
 /// A lease manager on controller 1. Its operation hub, transport, Raft service and clock are fakes that the test
 /// controls.

@@ -1,5 +1,5 @@
+import HoldfastController
 import HoldfastLeases
-import HoldfastResources
 import HoldfastUtilities
 
 /// Collects the outcomes of a call, from any thread.

@@ -1,5 +1,5 @@
 import DependencyEngine
-import HoldfastResources
+import HoldfastController
 import HoldfastUtilities
 import Logging
 

@@ -1,8 +1,6 @@
-import HoldfastPeerLink
-import HoldfastResources
 import HoldfastUtilities
 
-@testable import HoldfastLeaseRoutes
+@testable import HoldfastController
 
 /// Transports messages between two controllers in memory. Controller 2 is a follower and sends requests. Controller 1
 /// is the leader and responds to them. Messages for which `loses` returns true are lost.

@@ -1,5 +1,4 @@
-import HoldfastResources
-import HoldfastTiming
+import HoldfastController
 import HoldfastUtilities
 
 /// A clock that advances only when the test calls `advance`.

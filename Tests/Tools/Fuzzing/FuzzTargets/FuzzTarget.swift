@@ -1,17 +1,14 @@
-import HoldfastFlowControl
-import HoldfastJSON
+import HoldfastLeases
+import HoldfastWire
 
 // Compile the fuzz targets only in debug builds, because they use internal declarations, which only those builds
 // export. Debug builds also check the bounds of unsafe buffers.
 #if DEBUG
     import Glibc
-    import HoldfastClusterIdentity
     import HoldfastConsensus
-    @testable import HoldfastLeaseRoutes
+    @testable import HoldfastController
     @testable import HoldfastLeases
-    @testable import HoldfastPeerLink
     import HoldfastRPC
-    import HoldfastRPCServer
     import Logging
     import NIOCore
     import NIOEmbedded

@@ -1,15 +1,13 @@
-import HoldfastJSON
 import HoldfastUtilities
+import HoldfastWire
 
 #if DEBUG
     import DependencyEngine
     import Dispatch
-    @testable import HoldfastAPIServerManifold
-    import HoldfastClusterIdentity
+    @testable import HoldfastManifolds
     import HoldfastLeases
     @testable import HoldfastRPC
-    @testable import HoldfastRPCServer
-    import HoldfastResources
+    @testable import HoldfastController
     import NIOCore
     import NIOPosix
 

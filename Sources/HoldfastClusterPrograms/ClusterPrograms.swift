@@ -1,1 +1,0 @@
-// This target only combines three programs. See Package.swift.
