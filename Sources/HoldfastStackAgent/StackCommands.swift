@@ -3,6 +3,7 @@ import DependencyEngine
 import EngineAgent
 import FoundationEssentials
 import HoldfastCommandLine
+import HoldfastExternalPrograms
 import HoldfastSystemd
 import HoldfastUtilities
 

@@ -47,10 +47,12 @@ public struct LogLine: Sendable {
     }
 
     /// The line as text for standard error.
-    var text: String { self.text(after: "\(self.time.logText) \(self.level.rawValue) \(self.label): ", omitting: []) }
+    package var text: String {
+        self.text(after: "\(self.time.logText) \(self.level.rawValue) \(self.label): ", omitting: [])
+    }
 
     /// The line for a terminal, without its time and label.
-    func shortText(omitting keys: Set<String>) -> String {
+    package func shortText(omitting keys: Set<String>) -> String {
         self.text(after: [.info, .notice].contains(self.level) ? "" : "\(self.level.rawValue): ", omitting: keys)
     }
 
@@ -104,3 +106,5 @@ extension Logger.Level {
         }
     }
 }
+
+extension LogLine: ConsoleLine {}

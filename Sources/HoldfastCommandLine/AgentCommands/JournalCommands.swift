@@ -1,6 +1,7 @@
 package import ArgumentParser
 import FoundationEssentials
 import Glibc
+import HoldfastExternalPrograms
 import HoldfastSystemd
 import HoldfastUtilities
 package import HoldfastWire

@@ -1,5 +1,6 @@
 package import ArgumentParser
 import FoundationEssentials
+import HoldfastExternalPrograms
 import HoldfastSystemd
 import HoldfastWire
 

@@ -1,7 +1,15 @@
 package import FoundationEssentials
 import Glibc
-import HoldfastExternalPrograms
 import HoldfastUtilities
+
+/// One of a process's own log lines.
+package protocol ConsoleLine {
+    var time: Date { get }
+    var metadata: [String: String] { get set }
+    /// The whole line, for a pipe or a file.
+    var text: String { get }
+    func shortText(omitting keys: Set<String>) -> String
+}
 
 /// Formats log lines and program output for standard output and standard error. Also keeps the latest lines in memory
 /// for the command `logs`. Thread-safe.
@@ -19,8 +27,8 @@ package final class Console: Sendable {
     }
 
     /// Formatted lines.
-    struct Output: Sendable {
-        var bytes: [UInt8]
+    package struct Output: Sendable {
+        package var bytes: [UInt8]
         /// The external program that wrote the lines. Nil for the agent's own log lines.
         var source: OutputSource?
         /// The length in bytes of the first line's prefix, which shows the time and the worker's name.
@@ -47,7 +55,7 @@ package final class Console: Sendable {
     /// The keys that the short form of a worker's log line omits.
     private static let workerKeys: Set = ["manifold", "generation", "attempt"]
 
-    let hasOneDestination: Bool
+    package let hasOneDestination: Bool
     private let terminals = Set([StandardStream.output, .errors].filter { isatty($0.rawValue) == 1 })
     private let hasColours = getenv("NO_COLOR") == nil && !Console.isDumb
     private let cursors = Locked<[StandardStream: TerminalCursor]>([:])
@@ -55,7 +63,7 @@ package final class Console: Sendable {
     private let memory = Locked(Memory())
     private let translate = LockedClosure<@Sendable ([String: String]) -> [String: String]>()
 
-    init() {
+    package init() {
         var (output, errors) = (stat(), stat())
         self.hasOneDestination =
             fstat(STDOUT_FILENO, &output) == 0 && fstat(STDERR_FILENO, &errors) == 0
@@ -66,17 +74,17 @@ package final class Console: Sendable {
 
     private var terminalLineEnd: [UInt8] { Array((self.hasColours ? "\u{1B}[0m\n" : "\n").utf8) }
 
-    var terminalMargin: Int? {
+    package var terminalMargin: Int? {
         self.terminals.contains(.output) ? "00:00:00  | ".count + self.nameWidth.withLock { $0 } : nil
     }
 
-    func align(_ names: [String]) {
+    package func align(_ names: [String]) {
         self.nameWidth.withLock { $0 = max($0, min(names.map(\.count).max() ?? 0, 24)) }
     }
 
     /// Returns the bytes that must be written to `stream` to show `output`. Call this in the order of the writes,
     /// because on a terminal the result depends on the previous output.
-    func bytes(of output: Output, for stream: StandardStream) -> [UInt8] {
+    package func bytes(of output: Output, for stream: StandardStream) -> [UInt8] {
         guard self.terminals.contains(stream) else { return output.bytes }
         return self.cursors.withLock {
             $0[stream, default: TerminalCursor(canRedraw: !Self.isDumb, lineEnd: self.terminalLineEnd)].bytes(
@@ -88,7 +96,7 @@ package final class Console: Sendable {
     /// Stores a program's line that has no line feed yet, or removes the stored line if `line` is empty. The caller
     /// must already have hidden the secrets in it. Returns the formatted line if the stream is a terminal and the line
     /// is not empty, and otherwise nil.
-    func format(unfinished line: [UInt8], from source: OutputSource, at time: Date = Date()) -> Output? {
+    package func format(unfinished line: [UInt8], from source: OutputSource, at time: Date = Date()) -> Output? {
         self.memory.withLock { memory in
             memory.lastNumber += 1
             let batch = Batch(
@@ -107,7 +115,9 @@ package final class Console: Sendable {
     }
 
     /// Formats complete lines of an external program's output, and stores them for the command `logs`.
-    func format(_ lines: [UInt8], from source: OutputSource, level: String = "info", at time: Date = Date()) -> Output {
+    package func format(_ lines: [UInt8], from source: OutputSource, level: String = "info", at time: Date = Date())
+        -> Output
+    {
         let lines = KnownSecrets.hide(inBytes: lines)
         self.remember(lines, of: source.worker, isOwn: false, at: time)
         let isTerminal = self.terminals.contains(source.stream)
@@ -139,7 +149,7 @@ package final class Console: Sendable {
 
     /// Formats one of the agent's own log lines, and stores it for the command `logs`. The caller must already have
     /// hidden the secrets in it.
-    func format(_ line: LogLine) -> Output {
+    package func format(_ line: some ConsoleLine) -> Output {
         let (isEvent, worker) = (line.metadata["event"] != nil, line.metadata["manifold"])
         let text = line.shortText(omitting: isEvent ? Self.repeatedKeys : Self.workerKeys)
         self.remember(Array(text.utf8), of: worker, isOwn: true, isEvent: isEvent, at: line.time)

@@ -1,8 +1,7 @@
-import HoldfastExternalPrograms
 import HoldfastUtilities
 import Testing
 
-@testable import HoldfastSystemd
+@testable import HoldfastExternalPrograms
 
 @Suite struct TerminalCursorTests {
     @Test("a program continues or redraws its unfinished line, unless another one has written in between")

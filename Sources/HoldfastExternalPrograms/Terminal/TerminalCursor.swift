@@ -1,4 +1,3 @@
-import HoldfastExternalPrograms
 import HoldfastUtilities
 
 /// Stores the unfinished line at the bottom of a terminal. The program that wrote the line can then continue it, and
