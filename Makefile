@@ -21,9 +21,17 @@ endef
 # The targets and scripts rely on the products and folders of this build system, which is not the default of every
 # Swift.
 export SWIFT_BUILD_SYSTEM := --build-system native
-SWIFT_BUILD := Scripts/debug-build $(SWIFT_BUILD_SYSTEM)
 SWIFT_RELEASE := swift build $(SWIFT_BUILD_SYSTEM) -c release
-SWIFT_TEST := swift test $(SWIFT_BUILD_SYSTEM) --skip-build
+# make's debug build has its own folder, because it is tuned for the first build: it has no debug information, and
+# compiles each module as a whole. Only Swift is indexed, because SwiftPM 6.3.1 cannot build tests without an index.
+TRIPLE := $(shell swiftc -print-target-info 2>/dev/null | sed -n '/unversionedTriple/ { s/.*: "//; s/".*//; p; q; }')
+SWIFT_FLAGS := -wmo -disable-batch-mode -no-emit-module-separately-wmo -num-threads $(shell nproc) -use-ld=lld \
+	-index-ignore-system-modules -index-store-path .build/make/$(TRIPLE)/debug/index/store
+export SWIFT_BUILD := swift build $(SWIFT_BUILD_SYSTEM) --scratch-path .build/make -debug-info-format none \
+	--disable-index-store $(addprefix -Xswiftc ,$(SWIFT_FLAGS))
+export SWIFT_TEST := swift test $(SWIFT_BUILD_SYSTEM) --scratch-path .build/make --skip-build
+# As after `swift build`, .build/debug leads to the latest debug build.
+LINK_DEBUG := ln -sfn make/debug .build/debug
 # The folders of Tests/ whose tests the package contains; see Package.swift.
 export HOLDFAST_TESTS := $(filter-out Load,$(notdir $(wildcard Tests/*)))
 # Runs the build command $(1) for the three programs that we ship. SwiftPM can build only one product in a call.
@@ -101,6 +109,7 @@ run: setup
 	@[ $(RUN_BUILD) = release ] || echo "Using the debug build, which 'make test' shares. For measurements, use 'make run RELEASE=1'."
 	@[ -x .build/$(RUN_BUILD)/holdfastd ] || echo "The first build takes several minutes. Later starts take seconds."
 	@Scripts/with-progress .build-logs/run.log sh -c '$(call programs,$(if $(filter release,$(RUN_BUILD)),$(SWIFT_RELEASE),$(SWIFT_BUILD)))'
+	@[ $(RUN_BUILD) = release ] || $(LINK_DEBUG)
 	@Scripts/run-cluster $(RUN_BUILD)
 
 build: setup
@@ -183,6 +192,7 @@ test-optimized: setup
 build-tests: setup
 	$(call programs,$(SWIFT_BUILD))
 	$(SWIFT_BUILD) --product holdfastPackageTests
+	@$(LINK_DEBUG)
 
 lint: setup
 	@Scripts/lint
@@ -215,7 +225,6 @@ test-processes: build-tests
 	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --ipv6 --rounds 5
 	echo 0 1 2 3 4 5 6 7 9 10 | HOLDFAST_PROGRAMS=.build/debug xargs -n 1 -P 4 Tests/Faults/pods --careless --rounds 1 --seed
 	@Scripts/test-setup
-	@Scripts/test-debug-build
 	@Tests/Containers/admin-scripts
 	@Packaging/monitoring/test-alerts
 	@Tests/Programs/JujuClient/install
@@ -274,6 +283,7 @@ reference: setup
 examples: setup
 	for package in Examples/*/Package.swift; do swift package --package-path "$${package%/*}" describe >/dev/null || exit 1; done
 	HOLDFAST_EXAMPLES=$(EXAMPLES) HOLDFAST_TESTS= $(SWIFT_BUILD) --build-tests
+	@$(LINK_DEBUG)
 	HOLDFAST_EXAMPLES=$(EXAMPLES) HOLDFAST_TESTS= PATH="$(CURDIR)/.build/debug:$$PATH" $(SWIFT_TEST)
 	WELCOME_PLUGINS_GREETER_NAME=Ada .build/debug/welcome check --show | grep Ada
 	[ $(EXAMPLES) != all ] || Examples/Bookmarks/restarts .build/debug/Bookmarks

@@ -46,10 +46,6 @@ let settings: [SwiftSetting] =
         .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
     ] + (isStrict ? [.treatAllWarnings(as: .error, .when(traits: ["Controller"]))] : [])
 
-/// The quick build of `Scripts/debug-build` indexes only the tests.
-let indexSettings: [SwiftSetting] =
-    Context.environment["HOLDFAST_INDEX_STORE"].map { [.unsafeFlags(["-index-store-path", $0])] } ?? []
-
 /// Shared objects use the engine of the controller, and recognize its build by the id.
 let forPlugins: [LinkerSetting] = [.unsafeFlags(["-Xlinker", "--export-dynamic", "-Xlinker", "--build-id=sha1"])]
 
@@ -83,7 +79,7 @@ func tests(_ name: String, in folder: String, _ uses: Dependencies) -> Target {
         name: name,
         dependencies: ["HoldfastTestSupport"] + uses,
         path: "Tests/\(folder)",
-        swiftSettings: settings + indexSettings
+        swiftSettings: settings
     )
 }
 
@@ -330,8 +326,7 @@ func example(_ name: String, in folder: String, _ uses: Dependencies) -> [Target
             name: "\(name)Tests",
             dependencies: tested,
             path: "Examples/\(folder)/Tests",
-            packageAccess: false,
-            swiftSettings: indexSettings
+            packageAccess: false
         ),
     ]
 }
