@@ -118,3 +118,8 @@ enum Container {
         return try Process.run(URL(filePath: "/usr/bin/env"), arguments: command + arguments)
     }
 }
+
+/// Whether this process may create PID and mount namespaces. This is usually false in a container, even for root.
+func canCreateNamespaces() async -> Bool {
+    (try? await runSuccessfully(["unshare", "--pid", "--fork", "--mount-proc", "true"])) != nil
+}

@@ -552,8 +552,3 @@ import Testing
         }
     }
 }
-
-/// Whether this process may create PID and mount namespaces. This is usually false in a container, even for root.
-func canCreateNamespaces() async -> Bool {
-    (try? await runSuccessfully(["unshare", "--pid", "--fork", "--mount-proc", "true"])) != nil
-}

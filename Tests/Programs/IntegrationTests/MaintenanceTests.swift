@@ -10,14 +10,6 @@ import NIOCore
 import Testing
 
 extension TestCluster {
-    /// Runs `holdfast`, which must succeed, and returns its output.
-    @discardableResult
-    func succeed(_ arguments: String...) async throws -> String {
-        let result = try await self.holdfast(arguments)
-        try #require(result.status == 0, "\(arguments): \(result.errors)")
-        return result.output.trimmingCharacters(in: .newlines)
-    }
-
     fileprivate func holdfastd(_ arguments: String...) async throws -> Int32 {
         try await run(program("holdfastd"), arguments).status
     }

@@ -210,3 +210,13 @@ final class TestCluster {
         return try await run(program("holdfast"), arguments, environment: environment)
     }
 }
+
+extension TestCluster {
+    /// Runs `holdfast`, which must succeed, and returns its output.
+    @discardableResult
+    func succeed(_ arguments: String...) async throws -> String {
+        let result = try await self.holdfast(arguments)
+        try #require(result.status == 0, "\(arguments): \(result.errors)")
+        return result.output.trimmingCharacters(in: .newlines)
+    }
+}
