@@ -246,9 +246,9 @@ let testTargets: [Target] = [
 
     tests(
         "IntegrationTests",
-        in: "Programs/IntegrationTests",
+        in: "Programs",
         ["HoldfastBusyHolder", "HoldfastMetricsClient", "holdfast-hello", "holdfastd"]
-    ),
+    ).excluding("JujuClient", "Services", "Stacks", "with-systemd"),
 
     // Libraries and programs for the tests
     library("HoldfastTestSupport", in: "Tests/Support/TestSupport"),
