@@ -21,24 +21,24 @@ endef
 # The targets and scripts rely on the products and folders of this build system, which is not the default of every
 # Swift.
 export SWIFT_BUILD_SYSTEM := --build-system native
+IS_STRICT := $(filter 1,$(HOLDFAST_STRICT))
 SWIFT_RELEASE := swift build $(SWIFT_BUILD_SYSTEM) -c release
 # make's debug build has its own folder, because it is tuned for the first build: it has no debug information, and
 # compiles each module as a whole. Only Swift is indexed, because SwiftPM 6.3.1 cannot build tests without an index.
 TRIPLE := $(shell swiftc -print-target-info 2>/dev/null | sed -n '/unversionedTriple/ { s/.*: "//; s/".*//; p; q; }')
 SWIFT_FLAGS := -wmo -disable-batch-mode -no-emit-module-separately-wmo -num-threads $(shell nproc) -use-ld=lld \
-	-index-ignore-system-modules -index-store-path .build/make/$(TRIPLE)/debug/index/store
+	-index-ignore-system-modules -index-store-path .build/make/$(TRIPLE)/debug/index/store \
+	$(if $(IS_STRICT),-warnings-as-errors)
 export SWIFT_BUILD := swift build $(SWIFT_BUILD_SYSTEM) --scratch-path .build/make -debug-info-format none \
 	--disable-index-store $(addprefix -Xswiftc ,$(SWIFT_FLAGS))
 export SWIFT_TEST := swift test $(SWIFT_BUILD_SYSTEM) --scratch-path .build/make --skip-build
 # As after `swift build`, .build/debug leads to the latest debug build.
 LINK_DEBUG := ln -sfn make/debug .build/debug
-# The folders of Tests/ whose tests the package contains; see Package.swift.
-export HOLDFAST_TESTS := $(filter-out Load,$(notdir $(wildcard Tests/*)))
 # Runs the build command $(1) for the three programs that we ship. SwiftPM can build only one product in a call.
 programs = $(1) --product holdfastd && $(1) --product holdfast && $(1) --product holdfast-agent
 RUN_BUILD := $(if $(filter-out 0,$(RELEASE)),release,debug)
 SEEDS ?= 300
-EXAMPLES ?= all
+EXAMPLES ?= examples bookmarks
 ROUNDS ?= 200
 ONLY ?=
 DURATION ?= 60
@@ -47,21 +47,13 @@ RUNS ?= 10
 PREVIOUS ?= $(shell git describe --tags --abbrev=0 HEAD~1 2>/dev/null || grep -oPm 1 '^Commit \K[0-9a-f]+' CHANGELOG.md)
 FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*.swift
 
-# `swift test` runs all tests in one process. Those that compute for a long time run separately, so that they do not
-# delay tests with sockets.
-COMPUTING := ^(CoreTests|ToolTests)[.]|[.](LogStore|LostData)
-# The long simulations of the queue and of the lease rules, which `make test ONLY=simulate` runs.
-LONG := ^CoreTests[.](QueueLoad|QueueOverload|LeaseProperty|SharedState)Tests
-PROCESSES := ^IntegrationTests[.]
-# The tests with real processes that `make test` runs. `make test-all` also runs the others.
-CLUSTER := $(PROCESSES)(BusyHolderTests|CommandTests|ElectionTests|FailoverTests|HealthTests|PluginServicesTests|ReadmeTests|SessionTests|TransportTests)
-# The suites that run systemd in every test. They run separately, because Linux can give each of their services as much
-# processor time as all other tests get together (see "The autogroup feature" in sched(7)). The other tests would then
-# lose leases.
-SYSTEMD := $(PROCESSES)(AgentTests|ServiceComparisonTests|ServiceRecipeTests|SupervisorTests|SystemdLibraryTests)
-PACKAGES := $(PROCESSES)(PackageTests|PackagedPluginTests)
-# Swift Testing otherwise starts all tests at once, and the time-outs of a test expire while it waits for a thread.
+# The steps run the test targets in groups, which would otherwise slow each other down. Only tests that mostly wait
+# run together, so more of them can run at once than in a plain `swift test`.
+export HOLDFAST_SLOW_TESTS := 1
+export SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH := 16
 FEW_AT_ONCE := SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
+LOGIC_TESTS := CoreTests LogStoreTests ToolTests
+only = $(patsubst %,--filter ^%\\.,$(1))
 # Debian's own Python, which has the package python3-selenium.
 BROWSER_PYTHON := /usr/bin/python3 -B
 
@@ -83,7 +75,7 @@ STRICT_STEPS := lint $(TEST_STEPS) test-locks test-compiler-messages test-interf
 
 # The steps that each target runs.
 find_step = $(or $(filter $(1) test-$(1),$(STEPS)),$(error There is no step '$(1)'. Choose from: $(TEST_STEP_NAMES)))
-steps_of_test = $(if $(ONLY),$(foreach name,$(ONLY),$(call find_step,$(name))),$(if $(filter 1,$(HOLDFAST_STRICT)),$(STRICT_STEPS),$(TEST_STEPS)))
+steps_of_test = $(if $(ONLY),$(foreach name,$(ONLY),$(call find_step,$(name))),$(if $(IS_STRICT),$(STRICT_STEPS),$(TEST_STEPS)))
 steps_of_bench = $(or $(filter bench-$(ONLY),$(OTHER_STEPS)),bench-parts)
 steps_of_docs = $(if $(ONLY),$(or $(filter screenshots,$(ONLY)),$(error 'make docs' has only the step screenshots)),reference)
 
@@ -114,7 +106,7 @@ run: setup
 
 build: setup
 	$(call programs,$(SWIFT_RELEASE))
-	HOLDFAST_BENCHMARKS=1 $(SWIFT_RELEASE) --product leaseclaimer
+	HOLDFAST_PARTS=benchmarks $(SWIFT_RELEASE) --product leaseclaimer
 
 deb: setup
 	$(call programs,$(SWIFT_RELEASE))
@@ -124,7 +116,7 @@ deb: setup
 
 # glibc cannot start a static program that has a search path for libraries.
 image: deb
-	HOLDFAST_STATIC=1 $(SWIFT_RELEASE) --disable-local-rpath --product holdfast-static
+	HOLDFAST_PARTS=static $(SWIFT_RELEASE) --disable-local-rpath --product holdfast-static
 	Packaging/image holdfast.deb .build/release/holdfast-static holdfast-image.tar
 
 # With TAG=v1.2.3, this also checks that the tag matches the version.
@@ -137,7 +129,6 @@ test-containers: image
 
 # Tests the package on new installations of Debian. `make test-all` tests only a debug build, and only on this system.
 test-debian: deb build-tests
-	$(SWIFT_BUILD) --product HoldfastSystemdProcess
 	Packaging/test-debian holdfast.deb
 
 # Tests an upgrade from the commit PREVIOUS, and the downgrade to it.
@@ -148,7 +139,7 @@ plugin-sdk: build
 	@Scripts/plugin-sdk --build .build/release --output plugin-sdk
 
 simulate: build-tests
-	nice -n 19 $(SWIFT_TEST) --filter '$(LONG)'
+	nice -n 19 $(SWIFT_TEST) $(call only,LongTests)
 	nice -n 19 $(SWIFT_RELEASE) --product holdfast-simulate
 	@nice -n 19 Tests/Simulator/run $(SEEDS)
 
@@ -176,7 +167,7 @@ test: $(if $(filter-out engine,$(or $(ONLY),all)),setup)
 
 # The tests for Python and the browser mostly wait, so the simulator uses the idle time.
 test-all: setup
-	@SEEDS=100 EXAMPLES=small Scripts/steps $(STRICT_STEPS) test-processes test-python+test-browser+simulate test-holders test-age examples
+	@SEEDS=100 EXAMPLES=examples Scripts/steps $(STRICT_STEPS) test-processes test-python+test-browser+simulate test-holders test-age examples
 
 # The slow checks of packaging, the tools, the website and outside builds. Run them before a release, and after a change
 # of Package.swift.
@@ -185,20 +176,19 @@ test-release: setup
 
 # The optimizer has miscompiled parameter packs, on which the declarations of manifolds rely.
 test-optimized: setup
-	HOLDFAST_TESTS=Engine $(SWIFT_RELEASE) --scratch-path .build-optimized -Xswiftc -enable-testing --product HoldfastEngineProcess
-	HOLDFAST_TESTS=Engine $(SWIFT_RELEASE) --scratch-path .build-optimized -Xswiftc -enable-testing --product holdfastPackageTests
-	HOLDFAST_TESTS=Engine $(FEW_AT_ONCE) $(SWIFT_TEST) -c release --scratch-path .build-optimized
+	HOLDFAST_PARTS=engine $(SWIFT_RELEASE) --scratch-path .build-optimized -Xswiftc -enable-testing --product HoldfastEngineProcess
+	HOLDFAST_PARTS=engine $(SWIFT_RELEASE) --scratch-path .build-optimized -Xswiftc -enable-testing --product holdfastPackageTests
+	HOLDFAST_PARTS=engine $(FEW_AT_ONCE) $(SWIFT_TEST) -c release --scratch-path .build-optimized
 
 build-tests: setup
-	$(call programs,$(SWIFT_BUILD))
-	$(SWIFT_BUILD) --product holdfastPackageTests
+	$(SWIFT_BUILD) --build-tests $(if $(IS_STRICT),--explicit-target-dependency-import-check error)
 	@$(LINK_DEBUG)
 
 lint: setup
 	@Scripts/lint
 
 test-logic: build-tests
-	$(SWIFT_TEST) --filter '$(COMPUTING)' --skip '$(LONG)'
+	$(SWIFT_TEST) $(call only,$(LOGIC_TESTS))
 
 test-locks: build-tests
 	@Scripts/lint-locks .build/debug/holdfastd .build/debug/holdfast .build/debug/holdfast-agent
@@ -211,13 +201,13 @@ test-interface: build-tests
 	@Tests/Interface/check $(if $(RENEW),--renew)
 
 test-modules: build-tests
-	$(FEW_AT_ONCE) $(SWIFT_TEST) --skip '$(COMPUTING)' --skip '$(PROCESSES)'
+	$(FEW_AT_ONCE) $(SWIFT_TEST) $(subst --filter,--skip,$(call only,$(LOGIC_TESTS) LongTests ClusterTests ProcessTests SystemdTests DebianTests))
 
 test-cluster: build-tests
-	$(SWIFT_TEST) --filter '$(CLUSTER)'
+	$(SWIFT_TEST) $(call only,ClusterTests)
 
 test-processes: build-tests
-	for program in generate-manual holdfast-shop HoldfastSystemdProcess; do $(SWIFT_BUILD) --product $$program || exit 1; done
+	$(SWIFT_BUILD) --product generate-manual
 	/usr/bin/python3 Tests/Programs/Stacks/schema.py .build/debug/holdfast-agent
 	@Tests/Programs/Stacks/install-launchers
 	/usr/bin/python3 -B Tests/Programs/Stacks/spellings.py .build/debug
@@ -228,12 +218,13 @@ test-processes: build-tests
 	@Tests/Containers/admin-scripts
 	@Packaging/monitoring/test-alerts
 	@Tests/Programs/JujuClient/install
-	$(SWIFT_TEST) --filter '$(SYSTEMD)'
-	$(FEW_AT_ONCE) $(SWIFT_TEST) --filter '$(PROCESSES)' --skip '$(CLUSTER)' --skip '$(SYSTEMD)' --skip '$(PACKAGES)'
+	@# Linux can give each service of systemd as much processor time as all other tests; see autogroups in sched(7).
+	$(SWIFT_TEST) $(call only,SystemdTests)
+	$(FEW_AT_ONCE) $(SWIFT_TEST) $(call only,ProcessTests)
 
 test-packages: build-tests
 	$(SWIFT_BUILD) --product generate-manual
-	$(SWIFT_TEST) --filter '$(PACKAGES)'
+	$(SWIFT_TEST) $(call only,DebianTests)
 
 # Compares Debian's daemons under Holdfast and under systemd.
 test-daemons: build-tests
@@ -254,7 +245,6 @@ test-holders: build-tests
 # Repeats each event that can recur without end, and checks that nothing grows. ROWS= selects rows, such as
 # controller/,log-pipe.
 test-age: build-tests
-	$(SWIFT_BUILD) --product HoldfastAgingAgent
 	@Clients/python/tests/install
 	$(WITH_PYTHON) Tests/Faults/age $(ROWS)
 
@@ -263,8 +253,8 @@ test-browser: build-tests
 
 # Builds the benchmarks and all other programs, and tests the load generator.
 test-tools: setup
-	HOLDFAST_TESTS=Load HOLDFAST_BENCHMARKS=1 $(SWIFT_BUILD) --build-tests
-	HOLDFAST_TESTS=Load HOLDFAST_BENCHMARKS=1 $(SWIFT_TEST)
+	HOLDFAST_PARTS=benchmarks $(SWIFT_BUILD) --build-tests
+	HOLDFAST_PARTS=benchmarks $(SWIFT_TEST)
 
 test-sanitized: setup
 	Scripts/test-sanitized
@@ -282,25 +272,25 @@ reference: setup
 # Checks the manifests in Examples/, and builds and tests their sources as a part of this package; see Package.swift.
 examples: setup
 	for package in Examples/*/Package.swift; do swift package --package-path "$${package%/*}" describe >/dev/null || exit 1; done
-	HOLDFAST_EXAMPLES=$(EXAMPLES) HOLDFAST_TESTS= $(SWIFT_BUILD) --build-tests
+	HOLDFAST_PARTS='$(EXAMPLES)' $(SWIFT_BUILD) --build-tests
 	@$(LINK_DEBUG)
-	HOLDFAST_EXAMPLES=$(EXAMPLES) HOLDFAST_TESTS= PATH="$(CURDIR)/.build/debug:$$PATH" $(SWIFT_TEST)
+	HOLDFAST_PARTS='$(EXAMPLES)' PATH="$(CURDIR)/.build/debug:$$PATH" $(SWIFT_TEST)
 	WELCOME_PLUGINS_GREETER_NAME=Ada .build/debug/welcome check --show | grep Ada
-	[ $(EXAMPLES) != all ] || Examples/Bookmarks/restarts .build/debug/Bookmarks
+	$(if $(filter bookmarks,$(EXAMPLES)),Examples/Bookmarks/restarts .build/debug/Bookmarks)
 
 bench: $(steps_of_bench)
 
 # The benchmarks also need the other programs, which are dependencies of their target. Some of them open thousands of
 # connections.
 bench-parts: setup
-	HOLDFAST_BENCHMARKS=1 $(SWIFT_RELEASE) --product holdfast-benchmarks
+	HOLDFAST_PARTS=benchmarks $(SWIFT_RELEASE) --product holdfast-benchmarks
 	ulimit -n $$(ulimit -Hn) && .build/release/holdfast-benchmarks measure $(if $(ONLY),--only $(ONLY))
 
 # Runs Juju's published experiments three times, and writes docs/cluster/juju-experiments.md. STEP_SECONDS= sets the
 # time of each step. QUICK=1 runs a short test, and EXPERIMENT=library one experiment. Both write
 # run/juju/experiments.md instead.
 bench-juju: setup
-	HOLDFAST_BENCHMARKS=1 $(SWIFT_RELEASE) --product holdfast-benchmarks
+	HOLDFAST_PARTS=benchmarks $(SWIFT_RELEASE) --product holdfast-benchmarks
 	ulimit -n $$(ulimit -Hn) && for run in 1 2 3; do \
 	    .build/release/holdfast-benchmarks juju --output run/juju/$$run.json \
 	        $(if $(STEP_SECONDS),--step-seconds $(STEP_SECONDS)) $(if $(QUICK),--quick) $(if $(EXPERIMENT),--only $(EXPERIMENT)) || exit; \
@@ -310,7 +300,7 @@ bench-juju: setup
 # Compares Holdfast with etcd, in RUNS alternations of about two minutes each. ROWS= selects rows, such as
 # locks-1,hand-over,contenders,frozen-leader,python.
 bench-peers: setup
-	HOLDFAST_BENCHMARKS=1 $(SWIFT_RELEASE) --product holdfast-benchmarks
+	HOLDFAST_PARTS=benchmarks $(SWIFT_RELEASE) --product holdfast-benchmarks
 	Benchmarks/Scripts/bench-peers $(RUNS)
 
 # Runs the rows of test-age for longer, and compares the last tenth of each with the first. ROWS= selects rows.
@@ -337,8 +327,8 @@ endif
 
 # Needs no system library.
 test-engine:
-	HOLDFAST_TESTS=Engine $(SWIFT_BUILD) --product holdfastPackageTests
-	HOLDFAST_TESTS=Engine $(FEW_AT_ONCE) $(SWIFT_TEST)
+	HOLDFAST_PARTS=engine $(SWIFT_BUILD) --product holdfastPackageTests
+	HOLDFAST_PARTS=engine $(FEW_AT_ONCE) $(SWIFT_TEST)
 
 format:
 	swift format format --in-place --recursive $(FORMATTED)

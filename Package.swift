@@ -35,16 +35,12 @@ let nioWebSocket = optionalProduct("NIOWebSocket", "swift-nio", traits: "Client"
 
 // MARK: Kinds of targets
 
-/// Contributors and CI set this variable. Without it, a new warning of a newer compiler does not stop the build.
-let isStrict = Context.environment["HOLDFAST_STRICT"] == "1"
-
-let settings: [SwiftSetting] =
-    [
-        .enableUpcomingFeature("ExistentialAny"),
-        .enableUpcomingFeature("MemberImportVisibility"),
-        .enableUpcomingFeature("InternalImportsByDefault"),
-        .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
-    ] + (isStrict ? [.treatAllWarnings(as: .error, .when(traits: ["Controller"]))] : [])
+let settings: [SwiftSetting] = [
+    .enableUpcomingFeature("ExistentialAny"),
+    .enableUpcomingFeature("MemberImportVisibility"),
+    .enableUpcomingFeature("InternalImportsByDefault"),
+    .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
+]
 
 /// Shared objects use the engine of the controller, and recognize its build by the id.
 let forPlugins: [LinkerSetting] = [.unsafeFlags(["-Xlinker", "--export-dynamic", "-Xlinker", "--build-id=sha1"])]
@@ -219,8 +215,11 @@ let package = Package(
 
 let engineTests: Dependencies = ["DependencyEngineTesting", "DependencyEngineTools", metricsTestKit]
 
-let testTargets: [Target] = [
-    tests("CoreTests", in: "Core", ["HoldfastSimulator"]).excluding("FlowControlTests/Scenarios"),
+package.targets += [
+    // Tests that only compute
+    tests("CoreTests", in: "Core", ["HoldfastSimulator"]).excluding("FlowControlTests/Scenarios", "LongTests"),
+    tests("LongTests", in: "Core/LongTests", ["CoreTests"]),
+    tests("LogStoreTests", in: "Controller/LogStoreTests", ["HoldfastController"]),
     tests("ToolTests", in: "Tools", ["HoldfastFuzzTargets", "HoldfastSimulator"]).excluding("Fuzzing"),
 
     // Tests of modules, which need threads and sockets. The guides' code is separate, because it uses everyday names.
@@ -229,6 +228,7 @@ let testTargets: [Target] = [
     tests("SupervisionTests", in: "Supervision", ["DependencyEngineTesting", "EngineAgent"]).excluding("hello", "shop"),
     tests("ControllerTests", in: "Controller", ["EnginePlugins", "HoldfastPeerTesting", nioEmbedded]).excluding(
         "Dashboard",
+        "LogStoreTests",
         "PeerTesting"
     ),
     tests(
@@ -242,16 +242,18 @@ let testTargets: [Target] = [
         "SupportTests",
         in: "Support",
         ["HoldfastController", "HoldfastMetricsClient", "HoldfastSystemd", nioEmbedded]
-    ).excluding("MetricsClient", "SystemdProcess", "TestSupport"),
+    ).excluding("CTestWidth", "MetricsClient", "SystemdProcess", "TestSupport"),
 
-    tests(
-        "IntegrationTests",
-        in: "Programs",
-        ["HoldfastBusyHolder", "HoldfastMetricsClient", "holdfast-hello", "holdfastd"]
-    ).excluding("JujuClient", "Services", "Stacks", "with-systemd"),
+    // Tests with real programs. They need only our programs, or also other programs, systemd, or Debian's tools.
+    tests("Harness", in: "Programs/Harness", ["HoldfastMetricsClient", "holdfastd"]),
+    tests("ClusterTests", in: "Programs/ClusterTests", ["Harness", "HoldfastBusyHolder", "holdfast-hello"]),
+    tests("ProcessTests", in: "Programs/ProcessTests", ["Harness"]),
+    tests("SystemdTests", in: "Programs/SystemdTests", ["Harness"]),
+    tests("DebianTests", in: "Programs/DebianTests", ["Harness"]),
 
     // Libraries and programs for the tests
-    library("HoldfastTestSupport", in: "Tests/Support/TestSupport"),
+    .target(name: "HoldfastCTestWidth", path: "Tests/Support/CTestWidth"),
+    library("HoldfastTestSupport", in: "Tests/Support/TestSupport", ["HoldfastCTestWidth"]),
     library("HoldfastMetricsClient", in: "Tests/Support/MetricsClient", ["HoldfastRPC"]),
     library("HoldfastPeerTesting", in: "Tests/Controller/PeerTesting", ["HoldfastController"]),
     library("HoldfastFuzzTargets", in: "Tests/Tools/Fuzzing/FuzzTargets", ["HoldfastManifolds", nioEmbedded]),
@@ -266,18 +268,15 @@ let testTargets: [Target] = [
     userProgram("holdfast-hello", in: "Tests/Supervision/hello", ["EngineAgent"]),
 ]
 
-// `swift build` compiles every library and program of a package, including those that only tests need. So the package
-// has its tests only for contributors, or if `HOLDFAST_TESTS` is set.
-let testFolders = Context.environment["HOLDFAST_TESTS"]?.split(separator: " ")
-let hasBenchmarks = Context.environment["HOLDFAST_BENCHMARKS"] == "1"
-if isStrict || testFolders != nil || hasBenchmarks {
-    package.targets += testTargets
-} else {
-    package.targets.append(.testTarget(name: "NotSelected"))
-}
+// MARK: Optional parts
+
+/// The parts that the Makefile adds for one command. Their tests then replace all others.
+let parts = Context.environment["HOLDFAST_PARTS", default: ""].split(separator: " ")
+let keptTests = parts.contains("engine") ? ["DependencyEngineTests", "DocumentationTests"] : []
+if !parts.isEmpty { package.targets.removeAll { $0.isTest && !keptTests.contains($0.name) } }
 
 // The static program needs the static libraries of glibc, libstdc++ and libyaml, which not every system has.
-if Context.environment["HOLDFAST_STATIC"] == "1" {
+if parts.contains("static") {
     let flags = [
         "-static-pie", "-Wno-unused-command-line-argument",
         "-Wl,--wrap=dlopen,--build-id=sha1,--icf=safe,-z,pack-relative-relocs",
@@ -289,7 +288,7 @@ if Context.environment["HOLDFAST_STATIC"] == "1" {
     ]
 }
 
-if hasBenchmarks {
+if parts.contains("benchmarks") {
     package.dependencies.append(.package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"))
     // The benchmarks start these programs.
     let programs: Dependencies = ["holdfastd", "holdfast", "leaseclaimer"]
@@ -310,28 +309,16 @@ if hasBenchmarks {
     ]
 }
 
-// SwiftPM links all tests into one program. `HOLDFAST_TESTS` lists the folders of `Tests` that this program contains.
-if let testFolders {
-    package.targets.removeAll { target in
-        target.isTest && !testFolders.contains { target.path?.split(separator: "/")[1] == $0 }
-    }
-}
-
 // Each example is a package of its own. As targets of this one, they share the build of the dependencies.
 func example(_ name: String, in folder: String, _ uses: Dependencies) -> [Target] {
     let tested: Dependencies = [.target(name: name), "DependencyEngineTesting"]
     return [
         userProgram(name, in: "Examples/\(folder)/Sources", uses),
-        .testTarget(
-            name: "\(name)Tests",
-            dependencies: tested,
-            path: "Examples/\(folder)/Tests",
-            packageAccess: false
-        ),
+        .testTarget(name: "\(name)Tests", dependencies: tested, path: "Examples/\(folder)/Tests", packageAccess: false),
     ]
 }
 
-if Context.environment["HOLDFAST_EXAMPLES"] != nil {
+if parts.contains("examples") {
     package.targets += example("LeaderWorker", in: "LeaderWorker", ["HoldfastLeadership"])
     package.targets += example("Quotes", in: "Tutorial", ["DependencyEngine"] + nio)
     package.targets += [
@@ -345,7 +332,7 @@ if Context.environment["HOLDFAST_EXAMPLES"] != nil {
     ]
 }
 
-if Context.environment["HOLDFAST_EXAMPLES"] == "all" {
+if parts.contains("bookmarks") {
     package.dependencies += [
         .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: []),
         .package(url: "https://github.com/groue/GRDB.swift", from: "7.10.0"),

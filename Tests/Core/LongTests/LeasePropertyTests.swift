@@ -1,10 +1,12 @@
+import HoldfastTestSupport
 import Testing
 
+@testable import CoreTests
 @testable import HoldfastLeases
 
 /// Applies random batches. Checks the results against the guarantees in `docs/leases/guarantees.md` and against a
 /// simple reference model. The argument of each test case is its seed.
-@Suite struct LeasePropertyTests {
+@Suite(.slow) struct LeasePropertyTests {
     static let seeds = Array(1...8) as [UInt64]
     static let batches = 1_500
 

@@ -1,12 +1,15 @@
 import HoldfastLeases
+import HoldfastTestSupport
 import Testing
+
+@testable import CoreTests
 
 /// Tests the queue under constant load, in virtual time. Unless stated otherwise, the leader commits 256 operations
 /// every 50 ms, and there are 20,000 leases of 10 s.
 ///
 /// If there are more extensions than the leader can commit, the queue first grants longer durations. If that is not
 /// enough, it rejects the extensions of some leases. To select them, it divides all leases into 128 buckets.
-@Suite struct QueueLoadTests {
+@Suite(.slow) struct QueueLoadTests {
     @Test(
         "guarantee 5: at any load, the capacity is used, and no extension and no critical operation is lost",
         arguments: [0.95, 1.2, 2, 5, 10]

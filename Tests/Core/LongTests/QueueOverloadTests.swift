@@ -1,12 +1,15 @@
 import HoldfastLeases
+import HoldfastTestSupport
 import Testing
+
+@testable import CoreTests
 
 /// Tests overloads, and the time after them. Most tests simulate three controllers in virtual time. During the
 /// overload, clients send ten times as many operations as the leader can commit.
 ///
 /// If there are too many extensions, the queue rejects the extensions of some leases. To select them, it divides all
 /// leases into 128 buckets.
-@Suite struct QueueOverloadTests {
+@Suite(.slow) struct QueueOverloadTests {
     struct Load: Sendable, CustomTestStringConvertible {
         var claimShare: Double
         var criticalShare: Double

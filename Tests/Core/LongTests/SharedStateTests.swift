@@ -1,9 +1,11 @@
+import HoldfastTestSupport
 import Testing
 
+@testable import CoreTests
 @testable import HoldfastLeases
 
 /// Tests rules that concern several sessions, models or kinds of operations at once.
-@Suite struct SharedStateTests {
+@Suite(.slow) struct SharedStateTests {
     private let worker = Holder("worker", instance: "host")
     private let session = key("host", namespace: "session")
 

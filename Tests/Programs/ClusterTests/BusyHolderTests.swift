@@ -3,6 +3,8 @@ import HoldfastClient
 import HoldfastTestSupport
 import Testing
 
+@testable import Harness
+
 /// Tests a Swift program that occupies all of Swift's threads and SwiftNIO's shared event loops.
 @Suite(.serialized, .timeLimit(.minutes(5))) struct BusyHolderTests {
     @Test(

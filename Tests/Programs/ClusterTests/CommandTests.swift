@@ -6,6 +6,8 @@ import HoldfastTestSupport
 import HoldfastWire
 import Testing
 
+@testable import Harness
+
 @Suite(.serialized) struct CommandTests {
     @Test("the exit status of a claim shows whether the lease was granted or has another holder")
     func claim() async throws {

@@ -6,6 +6,8 @@ import HoldfastUtilities
 import ProcessWorkers
 import Testing
 
+@testable import Harness
+
 @Suite(.serialized, .timeLimit(.minutes(5))) struct ElectionTests {
     /// A program that takes part in an election, and stores the events.
     private struct Program {

@@ -5,6 +5,8 @@ import HoldfastTestSupport
 import HoldfastWire
 import Testing
 
+@testable import Harness
+
 @Suite(.serialized) struct FailoverTests {
     @Test("every controller grants a free lease, and names the holder of a lease that is held")
     func claim() async throws {

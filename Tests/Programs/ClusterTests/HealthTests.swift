@@ -7,6 +7,8 @@ import HoldfastWire
 import NIOHTTP1
 import Testing
 
+@testable import Harness
+
 @Suite struct HealthTests {
     @Test("a controller without its lease manager is unhealthy, and the status names the cause")
     func leaseManager() async throws {

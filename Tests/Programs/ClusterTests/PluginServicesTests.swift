@@ -10,6 +10,7 @@ import HoldfastWire
 import Logging
 import Testing
 
+@testable import Harness
 @testable import holdfastd
 
 /// Tests what plugins can need from the agent. A complete agent runs in this process, but without a plugin: the test

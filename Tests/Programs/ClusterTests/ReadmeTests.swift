@@ -2,6 +2,8 @@ import Foundation
 import HoldfastTestSupport
 import Testing
 
+@testable import Harness
+
 @Suite struct ReadmeTests {
     @Test("the tour of the README shows a growing backoff, while the API server and a lease survive")
     func tour() async throws {

@@ -7,6 +7,8 @@ import HoldfastWire
 import NIOCore
 import Testing
 
+@testable import Harness
+
 /// Tests sessions and candidates with a real cluster and the client library.
 @Suite(.serialized, .timeLimit(.minutes(5))) struct SessionTests {
     @Test("all leases of a session are free when it ends, and lost leases are noticed while it runs")

@@ -5,6 +5,8 @@ import HoldfastTestSupport
 import HoldfastWire
 import Testing
 
+@testable import Harness
+
 @Suite(.serialized) struct TransportTests {
     @Test(
         "both transports forward claims to the leader, and to the next leader after a crash",

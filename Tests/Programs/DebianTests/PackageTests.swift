@@ -1,7 +1,10 @@
+import HoldfastTestSupport
 import Testing
 
+@testable import Harness
+
 /// Tests the installed package and the commands in `docs/cluster`.
-@Suite(.serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct PackageTests {
+@Suite(.slow, .serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct PackageTests {
     private func documented(_ heading: String, in page: String) throws -> String {
         try Project.codeBlock(heading, in: "cluster/\(page)")
     }

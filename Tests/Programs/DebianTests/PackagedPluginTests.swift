@@ -1,9 +1,13 @@
 import Foundation
+import HoldfastTestSupport
 import Testing
+
+@testable import Harness
 
 /// Tests plugins on a system that has only the Debian packages and the compiler. The controller runs under its hardened
 /// systemd unit.
-@Suite(.serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct PackagedPluginTests {
+@Suite(.slow, .serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() })
+struct PackagedPluginTests {
     private func run(controllers: Int, _ script: String) async throws {
         try await Container.run(
             #"""

@@ -5,8 +5,10 @@ import HoldfastRPC
 import HoldfastTestSupport
 import Testing
 
+@testable import Harness
+
 /// Tests accounts, certificates and other programs' clients with real controllers.
-@Suite(.timeLimit(.minutes(10))) struct AccessTests {
+@Suite(.slow, .timeLimit(.minutes(10))) struct AccessTests {
     private static let tools = Project.root.path + "/.build-tools"
 
     @Test("a rotation can keep one old token, until its time ends or until a plain rotation")

@@ -4,7 +4,9 @@ import HoldfastController
 import HoldfastTestSupport
 import Testing
 
-@Suite struct BackupTests {
+@testable import Harness
+
+@Suite(.slow) struct BackupTests {
     /// Functions for a controller in the folder `main`, which has a secret. The cluster of the `Shell` is not used.
     private func functions() throws -> String {
         """

@@ -6,7 +6,9 @@ import HoldfastTestSupport
 import Testing
 import holdfastd
 
-@Suite(.serialized) struct BadInputTests {
+@testable import Harness
+
+@Suite(.slow, .serialized) struct BadInputTests {
     /// Starts controller 1 and waits until it ends. Returns its exit status and its log.
     private func end(of cluster: TestCluster) async throws -> (status: Int32, log: String) {
         try cluster.start(1)

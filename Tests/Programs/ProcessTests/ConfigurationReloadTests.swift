@@ -1,11 +1,14 @@
 import DependencyEngine
 import EngineAgent
 import Foundation
+import HoldfastTestSupport
 import Logging
 import Testing
 import holdfastd
 
-@Suite struct ConfigurationReloadTests {
+@testable import Harness
+
+@Suite(.slow) struct ConfigurationReloadTests {
     private func load(_ members: String) throws -> LoadedSettings<ControllerConfiguration> {
         let path = NSTemporaryDirectory() + "holdfast-\(UUID().uuidString).json"
         defer { try? FileManager.default.removeItem(atPath: path) }

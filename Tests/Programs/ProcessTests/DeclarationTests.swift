@@ -1,6 +1,9 @@
+import HoldfastTestSupport
 import Testing
 
-@Suite(.serialized, .timeLimit(.minutes(10))) struct DeclarationTests {
+@testable import Harness
+
+@Suite(.slow, .serialized, .timeLimit(.minutes(10))) struct DeclarationTests {
     private static let uuid = "11111111-1111-4111-8111-111111111111"
 
     /// Each row has a command and variants of it. A variant replaces the text `old` with `new`, and `expected` is a

@@ -2,8 +2,10 @@ import Foundation
 import HoldfastTestSupport
 import Testing
 
+@testable import Harness
+
 /// Founds, restores and opens clusters of real controllers that have a secret.
-@Suite struct FoundingTests {
+@Suite(.slow) struct FoundingTests {
     /// Runs a script with the controllers 1 to 6, of which 1 to 3 have a secret. The cluster of the `Shell` is not
     /// used.
     private func expect(_ script: String, sourceLocation: SourceLocation = #_sourceLocation) async throws {

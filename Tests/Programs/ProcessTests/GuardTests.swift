@@ -3,8 +3,10 @@ import HoldfastClient
 import HoldfastTestSupport
 import Testing
 
+@testable import Harness
+
 /// Tests the last step from a lease to a kill, in both supervisors.
-@Suite(.serialized, .timeLimit(.minutes(5))) struct GuardTests {
+@Suite(.slow, .serialized, .timeLimit(.minutes(5))) struct GuardTests {
     /// The commands that run `work main` under the lease `db`, with a stop timeout of 1 s.
     private static let supervisors = [
         "exec $VIA holdfast lease run db --for 1h --stop-timeout 1s -- work main",

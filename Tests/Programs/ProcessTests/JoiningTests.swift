@@ -10,8 +10,10 @@ import NIOPosix
 import NIOSSL
 import Testing
 
+@testable import Harness
+
 /// Calls the enrolment of a real controller, as a faulty or hostile caller would.
-@Suite struct JoiningTests {
+@Suite(.slow) struct JoiningTests {
     private let cluster: TestCluster
     private let files: IdentityFiles
     /// Proves the secret.

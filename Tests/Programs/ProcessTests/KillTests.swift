@@ -3,8 +3,10 @@ import HoldfastClient
 import HoldfastTestSupport
 import Testing
 
+@testable import Harness
+
 /// Tests that a program ends with its lease if its guard cannot see it, or cannot act.
-@Suite(.serialized, .timeLimit(.minutes(5))) struct KillTests {
+@Suite(.slow, .serialized, .timeLimit(.minutes(5))) struct KillTests {
     /// The commands that run `server` under the lease `db`, with a stop timeout of 1 s.
     private static let supervisors = [
         "exec $VIA holdfast lease run db --for ${FOR:-1h} --stop-timeout 1s -- server",

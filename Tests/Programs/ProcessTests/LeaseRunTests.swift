@@ -5,7 +5,9 @@ import HoldfastTestSupport
 import HoldfastWire
 import Testing
 
-@Suite(.serialized, .timeLimit(.minutes(5))) struct LeaseRunTests {
+@testable import Harness
+
+@Suite(.slow, .serialized, .timeLimit(.minutes(5))) struct LeaseRunTests {
     /// The start of a `lease run` command. Its lease lasts an hour, so it never expires during a test.
     private let run = "holdfast lease run db --holder a --for 1h --status-file status"
     /// A shell command that starts two processes: a daemon that ignores SIGTERM, and an ordinary process.

@@ -7,8 +7,10 @@ import HoldfastUtilities
 import ProcessWorkers
 import Testing
 
+@testable import Harness
+
 /// Tests programs that an agent runs under a lease.
-@Suite(.serialized, .timeLimit(.minutes(5))) struct LeasedProgramTests {
+@Suite(.slow, .serialized, .timeLimit(.minutes(5))) struct LeasedProgramTests {
     @Test(
         "a standby names the holder, and its program and dependents run only during a tenure",
         arguments: [false, true]

@@ -9,6 +9,8 @@ import HoldfastWire
 import NIOCore
 import Testing
 
+@testable import Harness
+
 extension TestCluster {
     fileprivate func holdfastd(_ arguments: String...) async throws -> Int32 {
         try await run(program("holdfastd"), arguments).status
@@ -165,7 +167,7 @@ extension TestCluster {
     }
 }
 
-@Suite(.serialized) struct MaintenanceTests {
+@Suite(.slow, .serialized) struct MaintenanceTests {
     @Test(
         "a controller without its disk is replaced, and all controllers move to new addresses, while leases stay held"
     )

@@ -7,7 +7,9 @@ import NIOCore
 import NIOHTTP1
 import Testing
 
-@Suite struct MetricsTests {
+@testable import Harness
+
+@Suite(.slow) struct MetricsTests {
     @Test("metrics have a valid format")
     func wellFormed() async throws {
         let cluster = try TestCluster(size: 1)

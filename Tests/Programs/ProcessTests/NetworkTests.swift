@@ -1,9 +1,12 @@
 import Foundation
 import HoldfastController
+import HoldfastTestSupport
 import Testing
 
+@testable import Harness
+
 /// Tests what `docs/cluster/network.md` describes.
-@Suite(.serialized, .timeLimit(.minutes(10))) struct NetworkTests {
+@Suite(.slow, .serialized, .timeLimit(.minutes(10))) struct NetworkTests {
     @Test(
         "behind one address, status shows all controllers, and a frozen one ends no lease",
         .enabled("needs root and namespaces") { await canCreateNamespaces() },

@@ -2,8 +2,10 @@ import Foundation
 import HoldfastTestSupport
 import Testing
 
+@testable import Harness
+
 /// Tests what can happen to a host in the course of years.
-@Suite struct OldHostTests {
+@Suite(.slow) struct OldHostTests {
     /// Stops the controller after it has granted a lease, and runs a script that can `start` and `stop` it again.
     private func expect(_ script: String) async throws {
         let library = URL(filePath: #filePath).appending(path: "../../../Faults/old_disk.c").standardized.path

@@ -2,7 +2,9 @@ import Foundation
 import HoldfastTestSupport
 import Testing
 
-@Suite struct OlderReleaseTests {
+@testable import Harness
+
+@Suite(.slow) struct OlderReleaseTests {
     @Test("a backup in an unknown format is refused with a remedy")
     func oldBackup() async throws {
         let cluster = try TestCluster(start: false)

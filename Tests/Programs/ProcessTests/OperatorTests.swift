@@ -2,8 +2,10 @@ import HoldfastController
 import HoldfastTestSupport
 import Testing
 
+@testable import Harness
+
 /// Tests what the commands, the probes and the metrics tell an operator.
-@Suite(.serialized, .timeLimit(.minutes(10))) struct OperatorTests {
+@Suite(.slow, .serialized, .timeLimit(.minutes(10))) struct OperatorTests {
     /// Returns shell functions for the test scripts. `get ID PATH` requests a path from a controller.
     /// `exits STATUS COMMAND` runs a command and expects that exit status.
     private func functions(_ shell: Shell) -> String {

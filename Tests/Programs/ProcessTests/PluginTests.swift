@@ -6,7 +6,9 @@ import HoldfastTestSupport
 import HoldfastWire
 import Testing
 
-@Suite(.serialized) struct PluginTests {
+@testable import Harness
+
+@Suite(.slow, .serialized) struct PluginTests {
     @Test("a plugin built from the template is loaded, and restarts after a failure")
     func template() async throws {
         let cluster = try TestCluster(size: 1, start: false)

@@ -3,6 +3,8 @@ import HoldfastClient
 import HoldfastTestSupport
 import Testing
 
+@testable import Harness
+
 func runScheduler(client: LeaseClient, address: String) async throws {
     let election = Election("scheduler", client: client, as: Contender(for: .seconds(15), value: address))
     try await election.run { lease in
@@ -20,7 +22,7 @@ func runScheduler(client: LeaseClient, address: String) async throws {
 }
 
 /// Runs the code blocks in `docs/leases/recipes.md`.
-@Suite(.serialized, .timeLimit(.minutes(5))) struct RecipeTests {
+@Suite(.slow, .serialized, .timeLimit(.minutes(5))) struct RecipeTests {
     @Test("the cron job runs once and prints nothing, even if one host is late")
     func cron() async throws {
         try await Shell.with { shell in

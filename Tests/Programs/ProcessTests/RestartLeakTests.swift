@@ -6,9 +6,11 @@ import HoldfastUtilities
 import ProcessWorkers
 import Testing
 
+@testable import Harness
+
 /// Tests that restarts do not leak workers. Each time a worker starts, it gets an object to which nothing else refers.
 /// If that object outlives the worker, the worker's memory and file descriptors have leaked too.
-@Suite(.serialized, .timeLimit(.minutes(5))) struct RestartLeakTests {
+@Suite(.slow, .serialized, .timeLimit(.minutes(5))) struct RestartLeakTests {
     enum Kind: CaseIterable { case worker, scoped, job, program, leasedProgram, leadership }
     private enum End: CaseIterable { case bounce, failure, byItself }
     private struct Fault: Error {}

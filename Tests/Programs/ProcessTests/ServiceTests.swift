@@ -7,8 +7,10 @@ import HoldfastWire
 import Testing
 import holdfastd
 
+@testable import Harness
+
 /// Tests the agent as a service without systemd. See also `PackageTests`.
-@Suite(.serialized, .timeLimit(.minutes(5))) struct ServiceTests {
+@Suite(.slow, .serialized, .timeLimit(.minutes(5))) struct ServiceTests {
     private let agent = "holdfastd run --config 1/holdfastd.json"
 
     @Test("each event is in the catalogue, and each event, setting and alert is in the documentation")

@@ -1,13 +1,15 @@
 import Foundation
 import HoldfastClient
 import HoldfastController
+import HoldfastTestSupport
 import HoldfastUtilities
 import HoldfastWire
 import Testing
 
+@testable import Harness
 @testable import HoldfastManifolds
 
-@Suite(.serialized, .timeLimit(.minutes(10))) struct TeamTests {
+@Suite(.slow, .serialized, .timeLimit(.minutes(10))) struct TeamTests {
     @Test("no method shows or changes anything of a model for an account of another one")
     func isolation() async throws {
         try await Shell.with { shell in

@@ -1,7 +1,11 @@
+import HoldfastTestSupport
 import Testing
+
+@testable import Harness
 
 @Test(
     "an agent that cannot read its state starts no program by itself, and leaves the file alone",
+    .slow,
     arguments: ["truncate -s 9 state/faults.json", ": >state/faults.json", "rm state/faults.json; mkdir $_"]
 )
 func unreadableState(damage: String) async throws {

@@ -3,7 +3,9 @@ import HoldfastTestSupport
 import HoldfastWire
 import Testing
 
-@Suite(.serialized) struct WorkerFailureTests {
+@testable import Harness
+
+@Suite(.slow, .serialized) struct WorkerFailureTests {
     @Test("a failed worker restarts without closing client connections")
     func everyWorkerInTurn() async throws {
         let cluster = try TestCluster()

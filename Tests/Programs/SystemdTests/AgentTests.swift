@@ -2,8 +2,10 @@ import Foundation
 import HoldfastTestSupport
 import Testing
 
+@testable import Harness
+
 /// Tests the program `shop`, which is built on the library `EngineAgent`.
-@Suite(.serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct AgentTests {
+@Suite(.slow, .serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct AgentTests {
     private func run(_ script: String, with files: [String] = []) async throws {
         let install = """
             dpkg-deb --extract holdfast.deb /package

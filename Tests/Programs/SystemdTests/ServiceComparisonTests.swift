@@ -1,10 +1,13 @@
 import Foundation
+import HoldfastTestSupport
 import Testing
+
+@testable import Harness
 
 /// Runs the scripts in `Tests/Programs/Services`, which compare workers, plugins with a lease and `lease run` with real
 /// systemd.
-@Suite(.serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct ServiceComparisonTests
-{
+@Suite(.slow, .serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() })
+struct ServiceComparisonTests {
     private func run(_ commands: String...) async throws {
         let paths =
             ["supervisors", "sample", "comparison", "notifications", "daemons"].map {

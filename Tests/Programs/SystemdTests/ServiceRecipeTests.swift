@@ -1,8 +1,12 @@
+import HoldfastTestSupport
 import Testing
+
+@testable import Harness
 
 /// Runs services under `lease run` on the hosts `a`, `b` and `c`, which are network namespaces. The services listen on
 /// `eth0`, and the hosts reach the controller through `eth1`.
-@Suite(.serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct ServiceRecipeTests {
+@Suite(.slow, .serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() })
+struct ServiceRecipeTests {
     /// Installs `unit` for all hosts, and runs the script.
     private func run(unit: String, _ script: String) async throws {
         try await Container.run(

@@ -1,8 +1,12 @@
+import HoldfastTestSupport
 import Testing
+
+@testable import Harness
 
 /// Tests the package `holdfast-agent` with the scripts in `Tests/Programs/Stacks`. Each script begins with a
 /// description of the behaviour that it checks.
-@Suite(.serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct SupervisorTests {
+@Suite(.slow, .serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct SupervisorTests
+{
     @Test(
         "a stack behaves as its script describes",
         arguments: [

@@ -1,8 +1,12 @@
+import HoldfastTestSupport
 import Testing
+
+@testable import Harness
 
 /// Tests the library `Systemd`, and the behaviour of systemd that it depends on. `make test ONLY=debian` runs these
 /// tests with several versions of systemd.
-@Suite(.serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct SystemdLibraryTests {
+@Suite(.slow, .serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() })
+struct SystemdLibraryTests {
     /// Runs a script with two additional shell functions. `start` runs the program `SystemdProcess` as a service with
     /// further settings, and `send` sends a command to that program.
     private func run(_ script: String) async throws {

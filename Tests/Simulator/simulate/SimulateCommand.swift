@@ -96,7 +96,7 @@ struct SimulateCommand: AsyncParsableCommand {
     /// Returns the command line that repeats the run of this report.
     private func command(repeating report: SimulationReport) -> String {
         var command =
-            "HOLDFAST_TESTS= swift run -c release holdfast-simulate --seed \(report.seed) --virtual-seconds \(self.virtualSeconds)"
+            "swift run -c release holdfast-simulate --seed \(report.seed) --virtual-seconds \(self.virtualSeconds)"
         if let controllers { command += " --controllers \(controllers)" }
         if let workaroundsOff { command += " --guards-off \(workaroundsOff.argument)" }
         if let sabotage { command += " --sabotage \(sabotage.rawValue)" }

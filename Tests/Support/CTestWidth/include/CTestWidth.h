@@ -1,0 +1,1 @@
+// This target declares nothing. Its constructor runs before the tests.

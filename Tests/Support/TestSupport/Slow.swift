@@ -1,0 +1,12 @@
+import Foundation
+package import Testing
+
+extension Trait where Self == ConditionTrait {
+    /// Leaves a test out of a plain `swift test`. It takes minutes, or needs more than `make setup` installs.
+    package static var slow: Self {
+        .enabled(
+            if: ProcessInfo.processInfo.environment["HOLDFAST_SLOW_TESTS"] == "1",
+            "is slow or needs other programs: use 'make test-all', or set HOLDFAST_SLOW_TESTS=1"
+        )
+    }
+}
