@@ -75,14 +75,19 @@ enum LikelyMistakes {
                 findings.append(([key], "is split at each comma: put an argument that contains a comma in quotes"))
             }
         }
+        let commentRemedy = "because # begins a comment: put the value in quotes, or remove the line"
+        func isCommentedOut(_ key: [String], _ value: YAMLValue) -> Bool {
+            value.isNull && document.lines[[name] + key].map { document.text(ofLine: $0).contains(/:\s+#\S/) } == true
+        }
+        for (key, value) in value.members ?? [] where isCommentedOut([key], value) {
+            findings.append(([key], "has no value, \(commentRemedy)"))
+        }
         for (variable, value) in value["environment"]?.members ?? [] {
             let key = ["environment", variable]
             if ProgramDeclaration.CodingKeys(rawValue: variable) != nil {
                 findings.append((key, "sets a variable \(variable): if you mean the key, indent it like \"command\""))
             }
-            if value.isNull, let line = document.lines[[name] + key], document.text(ofLine: line).contains(/:\s+#\S/) {
-                findings.append((key, "does not set \(variable), because # begins a comment: put the value in quotes"))
-            }
+            if isCommentedOut(key, value) { findings.append((key, "does not set \(variable), \(commentRemedy)")) }
         }
         return findings
     }

@@ -98,6 +98,7 @@ import Testing
             ("a:\n  command: sh \\\n    --flag", "with |"), ("a:\n  command: >\n    sh\\\n    -x", "with |"),
             ("a: sh\nb: [sh, --queues=a,b]", "each comma"), ("a: sh\nb: sh -c\u{A0}x", "no-break space"),
             ("a:\n  {command: sh, environment: {COLOUR: #fff\n  }}", "does not set COLOUR"),
+            ("a:\n  lease: #orders\n  command: sh", "has no value"),
             ("a: sh\nb: {command: sh, environment: {user: root}}", "if you mean the key"),
             ("a: sh\nb: {command: sh, user: no-such-user}", "there is no user no-such-user"),
         ]
