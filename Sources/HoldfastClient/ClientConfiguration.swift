@@ -114,9 +114,12 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
         }
         try require(
             self.caCertificate == "system" || self.caCertificate.contains("-----BEGIN CERTIFICATE-----"),
-            "\"ca-certificate\" is not a PEM certificate"
+            "\"ca-certificate\" is not a PEM certificate: give the text of the certificate, not the path of its file"
         )
-        try require(self.account.contains("-"), "\"account\" must be a tag such as user-admin")
+        try require(
+            self.account.contains("-"),
+            "\"account\" must be a tag such as user-admin: put user- before the name"
+        )
         try require(!self.token.isEmpty, "\"token\" is empty")
     }
 

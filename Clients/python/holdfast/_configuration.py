@@ -97,7 +97,7 @@ def _parse(values: object) -> Configuration:
         if not match or not 0 < int(match[1]) < 65536:
             raise ValueError(f'{json.dumps(address)} in "controllers" must be host:port')
     if "-" not in values["account"]:
-        raise ValueError('"account" must be a tag such as user-admin')
+        raise ValueError('"account" must be a tag such as user-admin: put user- before the name')
     if not values["token"]:
         raise ValueError('"token" is empty')
 
