@@ -2,6 +2,7 @@
 # CONTRIBUTING.md.
 
 define HELP
+make setup          install the libraries that a plain 'swift build' needs
 make run            start three controllers on this machine; 'make clean-run' deletes their state
 make test           test every module and a real cluster; ONLY=STEP runs one of the steps below
 make test-all       what CI runs: also systemd, Python, the dashboard and the simulator
