@@ -21,6 +21,8 @@ struct ReferenceModel {
         var command: LeaseCommand
         var token: FencingToken?
         var notAfter: UInt64
+        /// The token of the lease after the operation.
+        var tenure: UInt64?
     }
 
     private(set) var now: UInt64 = 0
@@ -65,14 +67,15 @@ struct ReferenceModel {
             let isSame = stored.token == operation.token && stored.command == operation.command
             if stored.result != .expired, !isSame { return .invalid("") }
             self.storedResults[id]?.notAfter = max(stored.notAfter, min(notAfter, self.now + 120_000))
-            return self.repeatedResult(stored.result, key)
+            return self.repeatedResult(of: stored, key)
         }
         func store(_ result: OperationResult) {
             self.storedResults[id] = StoredResult(
                 result: result,
                 command: operation.command,
                 token: operation.token,
-                notAfter: notAfter
+                notAfter: notAfter,
+                tenure: self.holdings[key]?.token
             )
         }
         if notAfter < self.now {
@@ -92,8 +95,8 @@ struct ReferenceModel {
         return result
     }
 
-    private func repeatedResult(_ result: OperationResult, _ key: LeaseKey) -> OperationResult {
-        let holding = self.holdings[key]
+    private func repeatedResult(of stored: StoredResult, _ key: LeaseKey) -> OperationResult {
+        let (result, holding) = (stored.result, self.holdings[key])
         switch result {
         case .granted(var grant), .held(by: var grant):
             let isSame = holding?.token == grant.token.rawValue
@@ -102,6 +105,11 @@ struct ReferenceModel {
             if !isSame { grant.holder = "" }
             return self.held(by: grant, key)
         case .revoking:
+            // The denial of a claim or an extension refers to one tenure.
+            switch stored.command {
+            case .claim, .extend: if holding?.token != stored.tenure { return .revoked }
+            default: break
+            }
             return holding?.isRevoking == true ? .revoking(remainingMilliseconds: self.left(holding)) : .revoked
         default:
             return result
