@@ -19,14 +19,21 @@ extension Engine {
     }
 }
 
+extension ManifoldReport {
+    /// The state that a drawing shows for this worker.
+    package var term: String { self.label ?? self.state.rawValue }
+}
+
 extension EngineReport {
     /// Draws the graph. Arrows lead from a provider to the manifolds that need it. Arrows for optional inputs are
     /// dotted, and arrows for deferred inputs are dashed. An SVG picture of a very large graph contains no arrows.
-    public func graph(_ format: GraphFormat) -> String {
+    public func graph(_ format: GraphFormat) -> String { self.graph(format, wording: StandardWording()) }
+
+    package func graph(_ format: GraphFormat, wording: any EngineWording) -> String {
         switch format {
         case .dot: self.dot()
         case .mermaid: self.mermaid()
-        case .svg: GraphDrawing(self).svg()
+        case .svg: GraphDrawing(self).svg(wording)
         }
     }
 

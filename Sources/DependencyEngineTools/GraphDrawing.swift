@@ -208,11 +208,11 @@ struct GraphDrawing {
 // MARK: Drawing
 
 extension GraphDrawing {
-    func svg() -> String {
+    func svg(_ wording: any EngineWording) -> String {
         let manifolds = self.report.manifolds
         let readyCount = manifolds.count { $0.state == .ready }
         let title =
-            "\(Terms.wording.term("engine")) \(self.report.state.rawValue) · \(readyCount) of \(manifolds.count) ready"
+            "\(wording.nouns.engine) \(self.report.state.rawValue) · \(readyCount) of \(manifolds.count) ready"
         var svg = SVGWriter(width: self.width, height: self.height, title: title)
         if self.hasLines {
             // Draw the highlighted lines last, so that no other line covers them.
@@ -252,9 +252,10 @@ extension GraphDrawing {
         }
         svg.writeLegend(
             ManifoldState.allCases.filter { state in manifolds.contains { $0.state == state } },
-            y: self.height - 40
+            y: self.height - 40,
+            wording: wording
         )
-        self.drawLegendOfLines(&svg)
+        self.drawLegendOfLines(&svg, noun: wording.nouns.worker)
         return svg.finished()
     }
 
@@ -295,11 +296,11 @@ extension GraphDrawing {
         svg.add("path", ["class": "tip", "d": "M\(x) \(y)l\(isForward ? -7 : 7) -4v8z"])
     }
 
-    private func drawLegendOfLines(_ svg: inout SVGWriter) {
+    private func drawLegendOfLines(_ svg: inout SVGWriter, noun: String) {
         guard self.hasLines else { return }
         if self.lines.contains(where: self.isBlocking) {
             svg.write(
-                "thick lines lead from a cause to the \(Terms.wording.term("worker"))s that wait for it",
+                "thick lines lead from a cause to the \(noun)s that wait for it",
                 x: 324,
                 y: self.height - 20,
                 style: "hotink"

@@ -83,8 +83,10 @@ public struct Impact: Sendable, Hashable, Codable {
     }
 
     /// A summary as text, without a final newline. Long lists are shortened.
-    public var text: String {
-        var lines = [self.headline]
+    public var text: String { self.text(wording: StandardWording()) }
+
+    package func text(wording: any EngineWording) -> String {
+        var lines = [self.headline(wording)]
         for (what, groups) in [("stop", self.stops), ("start", self.starts)] {
             for (index, group) in groups.prefix(8).enumerated() {
                 let steps = group.map { step in
@@ -106,12 +108,12 @@ public struct Impact: Sendable, Hashable, Codable {
         return lines.joined(separator: "\n")
     }
 
-    private var headline: String {
+    private func headline(_ wording: any EngineWording) -> String {
         let (stopping, starting) = (self.stops.joined().count, self.starts.joined().count)
-        let bounce = Terms.wording.term("bounce")
+        let bounce = wording.nouns.bounce
         var text =
             stopping == 0
-            ? "\(self.name) is \(self.state.term): a \(bounce) stops nothing and starts \(starting)"
+            ? "\(self.name) is \(wording.name(of: self.state)): a \(bounce) stops nothing and starts \(starting)"
             : "a \(bounce) of \(self.name) stops \(stopping) and starts \(starting)"
         if let gap = self.gapInMilliseconds {
             text += "; all ready again after \(self.isLowerBound ? "at least" : "about") \(gap.durationText)"

@@ -56,11 +56,11 @@ struct SVGWriter {
     }
 
     /// Draws a legend with the colours of these states, in one row.
-    mutating func writeLegend(_ states: [ManifoldState], y: Double) {
+    mutating func writeLegend(_ states: [ManifoldState], y: Double, wording: any EngineWording) {
         for (index, state) in states.enumerated() {
             let x = 24 + Double(index) * 100
             self.add("rect", ["class": "\(state.style) rim", "x": x, "y": y - 10, "width": 24, "height": 12, "rx": 3])
-            self.write(state.term, x: x + 30, y: y, style: "dim")
+            self.write(wording.name(of: state), x: x + 30, y: y, style: "dim")
         }
     }
 

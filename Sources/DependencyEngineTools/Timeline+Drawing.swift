@@ -1,4 +1,4 @@
-import DependencyEngine
+package import DependencyEngine
 
 extension Timeline {
     /// The part of the timeline that a drawing shows, selected by a `Window`.
@@ -66,7 +66,7 @@ extension Timeline {
             return View(title: title, begin: run, end: max(end + (end - run) * 0.04, run + 0.05), chain: self.start)
         case .bounce:
             guard let bounce = self.bounce else {
-                return View(title: "no \(Terms.wording.term("manifold")) has restarted yet", begin: run, end: now)
+                return View(title: "nothing has restarted yet", begin: run, end: now)
             }
             let duration = bounce.end - bounce.begin
             let margin = max(duration * 0.04, 0.02)
@@ -110,10 +110,12 @@ extension Timeline {
     /// Returns a part of the timeline as text, without a final newline. Each manifold has a line that shows its states,
     /// but there are at most 60 such lines. For `start` and `bounce`, another line lists the steps that determined how
     /// long the start or restart took.
-    public func text(_ window: Window) -> String {
+    public func text(_ window: Window) -> String { self.text(window, wording: StandardWording()) }
+
+    package func text(_ window: Window, wording: any EngineWording) -> String {
         let view = self.view(window, mostLines: 60)
         var lines = [view.title]
-        if let chain = view.chain { lines.append("critical chain: \(chain.text)") }
+        if let chain = view.chain { lines.append("critical chain: \(chain.text(wording))") }
         let nameWidth = view.lines.map(\.row.name.count).max() ?? 0
         for line in view.lines {
             let name = line.row.name + String(repeating: " ", count: nameWidth - line.row.name.count)
@@ -123,9 +125,9 @@ extension Timeline {
         if view.leftOut > 0 { lines.append("  and \(view.leftOut) more") }
         if !view.lines.isEmpty {
             let duration = (view.end - view.begin).durationText
-            let pause = ManifoldState.backingOff.term.replacing("-", with: " ")
+            let pause = wording.name(of: .backingOff).replacing("-", with: " ")
             lines.append("  from left to right \(duration): > starting, + started, = ready, < stopping, ~ \(pause),")
-            lines.append("  x failed, o \(ManifoldState.parked.term); * on the critical chain")
+            lines.append("  x failed, o \(wording.name(of: ManifoldState.parked)); * on the critical chain")
         }
         if self.forgotten > 0 { lines.append("  \(self.forgotten) older transitions are no longer stored") }
         return lines.joined(separator: "\n")
@@ -169,7 +171,9 @@ extension Timeline {
 
     /// Returns a part of the timeline as an SVG picture, with a row for each manifold. It contains at most 200 rows,
     /// and no scripts or links.
-    public func svg(_ window: Window) -> String {
+    public func svg(_ window: Window) -> String { self.svg(window, wording: StandardWording()) }
+
+    package func svg(_ window: Window, wording: any EngineWording) -> String {
         let view = self.view(window, mostLines: 200)
         let (left, width, top, rowHeight) = (250.0, 820.0, 92.0, 24.0)
         let bottom = top + Double(view.lines.count) * rowHeight
@@ -178,7 +182,7 @@ extension Timeline {
 
         if let chain = view.chain {
             svg.write(
-                SVGWriter.shortened("critical chain: \(chain.text)", to: 170),
+                SVGWriter.shortened("critical chain: \(chain.text(wording))", to: 170),
                 x: 24,
                 y: 52,
                 size: 12,
@@ -218,7 +222,7 @@ extension Timeline {
                         "class": bar.state.style, "x": x(bar.begin), "y": y - 7, "width": barWidth, "height": 14,
                         "rx": 1.5,
                     ],
-                    tooltip: "\(line.row.name): \(bar.state.term) \(duration)"
+                    tooltip: "\(line.row.name): \(wording.name(of: bar.state)) \(duration)"
                 )
                 if bar.state != .ready, SVGWriter.width(of: duration, size: 10) + 10 < barWidth {
                     svg.write(duration, x: x(bar.begin) + 5, y: y + 3.5, size: 10)
@@ -236,7 +240,7 @@ extension Timeline {
                 svg.add(
                     "path",
                     ["class": "hot", "stroke-width": 2, "d": position + shape],
-                    tooltip: Terms.wording.term(forEvent: mark.kind.rawValue)
+                    tooltip: wording.name(of: mark.kind)
                 )
             }
             if let duration = line.row.startTook {
@@ -247,11 +251,12 @@ extension Timeline {
         }
         svg.writeLegend(
             ManifoldState.allCases.filter { state in view.lines.contains { $0.bars.contains { $0.state == state } } },
-            y: bottom + 32
+            y: bottom + 32,
+            wording: wording
         )
         var notes: [String] = []
         if view.lines.isEmpty { notes.append("nothing to show here") }
-        if view.leftOut > 0 { notes.append("\(view.leftOut) more \(Terms.wording.term("manifolds")) are left out") }
+        if view.leftOut > 0 { notes.append("\(view.leftOut) more rows are left out") }
         if self.forgotten > 0 { notes.append("\(self.forgotten) older transitions are no longer stored") }
         svg.write(notes.joined(separator: "; "), x: 24, y: bottom + 60, style: "dim")
         return svg.finished()

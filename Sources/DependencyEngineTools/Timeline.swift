@@ -18,15 +18,15 @@ extension Engine {
 /// Points in time are in milliseconds since the engine was created. Durations are in milliseconds too.
 public struct Timeline: Sendable, Hashable, Codable {
     /// A time during which a manifold was in one state.
-    struct Span: Sendable, Hashable, Codable {
+    package struct Span: Sendable, Hashable, Codable {
         /// The state of the manifold. There are no spans for the state `waiting`.
-        var state: ManifoldState
+        package var state: ManifoldState
         /// When the state began.
-        var begin: Double
+        package var begin: Double
         /// When the state ended. Nil for the current state.
-        var end: Double?
+        package var end: Double?
         /// Which start of the manifold this state belongs to. The first start is 1.
-        var generation: Int
+        package var generation: Int
 
         enum CodingKeys: String, CodingKey {
             case state, generation
@@ -36,11 +36,11 @@ public struct Timeline: Sendable, Hashable, Codable {
     }
 
     /// A failure, a restart that the manifold itself asked for, or a worker or start function that did not end in time.
-    struct Mark: Sendable, Hashable, Codable {
+    package struct Mark: Sendable, Hashable, Codable {
         /// `failed`, `bounced` or `abandoned`.
-        var kind: EngineEvent.Kind
+        package var kind: EngineEvent.Kind
         /// When it happened.
-        var at: Double
+        package var at: Double
 
         enum CodingKeys: String, CodingKey {
             case kind
@@ -49,25 +49,25 @@ public struct Timeline: Sendable, Hashable, Codable {
     }
 
     /// The history of one manifold.
-    struct Row: Sendable, Hashable, Codable {
+    package struct Row: Sendable, Hashable, Codable {
         /// The name of the manifold.
-        var name: String
+        package var name: String
         /// The current state of the manifold.
-        var state: ManifoldState
+        package var state: ManifoldState
         /// The states of the manifold, oldest first.
-        var spans: [Span]
+        package var spans: [Span]
         /// The manifold's failures and other events, oldest first. `Mark` lists the kinds of events.
-        var marks: [Mark]
+        package var marks: [Mark]
         /// When the start function was called for the first time. This time is always kept, even if `spans` no longer
         /// contains that start.
-        var firstBegan: Double?
+        package var firstBegan: Double?
         /// When the manifold was ready for the first time. Nil if it has never been ready. Like `firstBegan`, this time
         /// is always kept.
-        var firstReady: Double?
+        package var firstReady: Double?
         /// The duration of the last successful start, until the manifold was ready. Nil if there was none.
-        var startTook: Double?
+        package var startTook: Double?
         /// The duration of the last stop. Nil if there was none.
-        var stopTook: Double?
+        package var stopTook: Double?
 
         enum CodingKeys: String, CodingKey {
             case name, state, spans, marks
@@ -80,17 +80,17 @@ public struct Timeline: Sendable, Hashable, Codable {
 
     /// The critical chain: the steps that determined how long a start or a restart took. Each step began after the
     /// previous one had ended.
-    struct Chain: Sendable, Hashable, Codable {
+    package struct Chain: Sendable, Hashable, Codable {
         /// What one manifold did.
-        struct Step: Sendable, Hashable, Codable {
+        package struct Step: Sendable, Hashable, Codable {
             /// The name of the manifold.
-            var name: String
+            package var name: String
             /// `starting`, `stopping` or `backing-off`.
-            var state: ManifoldState
+            package var state: ManifoldState
             /// When the step began.
-            var begin: Double
+            package var begin: Double
             /// When the step ended.
-            var end: Double
+            package var end: Double
 
             enum CodingKeys: String, CodingKey {
                 case name, state
@@ -100,7 +100,7 @@ public struct Timeline: Sendable, Hashable, Codable {
         }
 
         /// The steps, earliest first.
-        var steps: [Step]
+        package var steps: [Step]
 
         /// When the first step began.
         var begin: Double { self.steps.first?.begin ?? 0 }
@@ -108,21 +108,21 @@ public struct Timeline: Sendable, Hashable, Codable {
         var end: Double { self.steps.last?.end ?? 0 }
 
         /// The steps with their durations, in one line.
-        var text: String {
+        func text(_ wording: any EngineWording) -> String {
             self.steps.map { step in
-                let state = step.state == .starting ? "" : " \(step.state.term)"
+                let state = step.state == .starting ? "" : " \(wording.name(of: step.state))"
                 return "\(step.name)\(state) \((step.end - step.begin).durationText)"
             }.joined(separator: " → ")
         }
     }
 
     /// How long the last start of one manifold took.
-    struct Blame: Sendable, Hashable, Codable {
+    package struct Blame: Sendable, Hashable, Codable {
         /// The name of the manifold.
-        var name: String
+        package var name: String
         /// The duration from the call of the start function until the manifold was ready, or until now if it is not
         /// ready yet.
-        var startTook: Double
+        package var startTook: Double
 
         enum CodingKeys: String, CodingKey {
             case name
@@ -144,22 +144,22 @@ public struct Timeline: Sendable, Hashable, Codable {
     }
 
     /// When the timeline was created.
-    var now: Double
+    package var now: Double
     /// When the engine began to run. Nil if it has not run yet.
-    var runAt: Double?
+    package var runAt: Double?
     /// When the first start of the engine was complete. Nil if it is not complete yet. The first start also includes
     /// workers that became ready shortly after the others.
-    var startSettled: Double?
+    package var startSettled: Double?
     /// All manifolds that have started since they were last installed, in the order of their first starts.
-    var rows: [Row]
+    package var rows: [Row]
     /// The critical chain of the first start: the steps that determined how long it took.
-    var start: Chain?
+    package var start: Chain?
     /// The critical chain of the last restart: the steps that determined how long it took.
-    var bounce: Chain?
+    package var bounce: Chain?
     /// How long the last start of each manifold took, longest first.
-    var blame: [Blame]
+    package var blame: [Blame]
     /// The number of older state changes that are no longer stored.
-    var forgotten: Int
+    package var forgotten: Int
 
     enum CodingKeys: String, CodingKey {
         case rows, start, bounce, blame, forgotten

@@ -6,9 +6,13 @@ import HoldfastUtilities
 
 /// The option that selects the lines of a stack in the journal.
 struct StackUnit: JournalUnit {
-    typealias Wording = StackCommandWording
-
     static let program = HoldfastAgent.name
+    static let noun = "program"
+    static let listCommand = "status"
+    static let eventNames = [
+        "backing-off": "retrying", "bounced": "restarted", "parked": "stays-stopped", "resumed": "start-requested",
+        "installed": "added", "uninstalled": "removed", "worker-changed": "program-changed", "engine": "stack",
+    ]
 
     @Option(help: "Show only this unit, such as \(HoldfastAgent.name).service.")
     var unit: String?

@@ -24,7 +24,6 @@ struct RunStack: AsyncParsableCommand {
 
     @concurrent func run() async {
         let process = AgentProcess(name: HoldfastAgent.name, wording: StackWording())
-        process.sink.console.translateMetadata(with: StackWording().translate(metadata:))
         await process.run { try await RunningStack(self, in: process) }
     }
 }
@@ -91,10 +90,5 @@ struct PrintCatalog: ParsableCommand {
         shouldDisplay: false
     )
 
-    func run() {
-        let words = [("worker", "program"), ("Worker", "Program"), ("parked", "stopped"), ("The engine", "The agent")]
-        Terminal.write(
-            words.reduce(JournalCatalog(program: HoldfastAgent.name).text) { $0.replacing($1.0, with: $1.1) }
-        )
-    }
+    func run() { Terminal.write(JournalCatalog(program: HoldfastAgent.name, wording: StackWording()).text) }
 }

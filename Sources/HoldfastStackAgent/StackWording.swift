@@ -1,32 +1,23 @@
 import DependencyEngine
 import EngineAgent
-import HoldfastCommandLine
+import HoldfastExternalPrograms
 import HoldfastUtilities
 import HoldfastWire
 import Logging
 
 /// The texts of the agent for people who think in programs, and not in workers.
 struct StackWording: AgentWording {
-    let listCommand = StackCommandWording.listCommand
+    let nouns = (worker: StackUnit.noun, engine: "stack", bounce: "restart")
+    let listCommand = StackUnit.listCommand
+    let logNames = Console.Names(worker: StackUnit.noun, events: StackUnit.eventNames)
     let parkedText = "stopped on request"
     let startingText = "it is being started"
 
-    private static let terms = [
-        "worker": "program", "manifold": "program", "manifolds": "programs", "inputs": "needs",
-        "engine": "stack", "bounce": "restart", "backing-off": "retrying", "parked": "stopped", "unknown": "undeclared",
-    ]
-    private static let events = [
-        "backing-off": "retrying", "bounced": "restarted", "parked": "stays-stopped", "resumed": "start-requested",
-        "installed": "added", "uninstalled": "removed", "worker-changed": "program-changed", "engine": "stack",
-    ]
-
-    func term(_ word: String) -> String { Self.terms[word] ?? word }
-    func term(forEvent name: String) -> String { Self.events[name] ?? name }
-
-    /// Translates the keys of a log line, and the name of its event.
-    func translate(metadata: [String: String]) -> [String: String] {
-        Dictionary(metadata.map { (self.term($0), $0 == "event" ? self.term(forEvent: $1) : $1) }) { first, _ in first }
+    func name(of state: ManifoldState) -> String {
+        [.backingOff: "retrying", .parked: "stopped", .unknown: "undeclared"][state] ?? state.rawValue
     }
+
+    func name(of event: EngineEvent.Kind) -> String { StackUnit.eventNames[event.rawValue] ?? event.rawValue }
 
     func label(of program: WorkerSummary) -> String {
         switch program.state {
@@ -123,39 +114,5 @@ struct StackWording: AgentWording {
         case .installed, .uninstalled, .starting, .started, .stopping, .resumed, .degraded, .recovered, .engine:
             return nil
         }
-    }
-}
-
-/// The words of the commands that `holdfast-agent` shares with other agents.
-enum StackCommandWording: CommandWording {
-    static let noun = "program"
-    static let listCommand = "status"
-
-    /// Hides the connection to the cluster while it works, because it is not one of the user's programs.
-    static func isListed(_ worker: WorkerList.Worker) -> Bool { worker.origin != "built in" || worker.state != "ready" }
-
-    /// Translates the keys, and the values that name a state or an event. A program's own `details` stay unchanged.
-    static func translate(_ json: JSONValue) -> JSONValue {
-        if let elements = json.array { return .array(elements.map(Self.translate)) }
-        guard let members = json.object else { return json }
-        var translated = JSONObject()
-        // The report has no label for the state of an input. The entry of that program has it.
-        let omitted = members["available"] == nil ? ["label"] : ["state"]
-        for member in members where !omitted.contains(member.key) {
-            translated[StackWording().term(member.key)] =
-                switch (member.key, member.value.string) {
-                case ("details", _): member.value
-                case ("state", let state?): members["label"] ?? .string(StackWording().term(state))
-                case ("event", let name?), ("kind", let name?): .string(StackWording().term(forEvent: name))
-                default: Self.translate(member.value)
-                }
-        }
-        return .object(translated)
-    }
-
-    static func text(ofParked program: WorkerProgress.Worker) -> String {
-        guard program.label == "failed" else { return "is stopped: use 'start \(program.name.quotedForShell)'" }
-        return
-            "has failed: \(program.lastError ?? program.reason ?? "")\nfor all its output, use 'logs \(program.name.quotedForShell)'"
     }
 }

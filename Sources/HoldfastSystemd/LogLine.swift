@@ -1,5 +1,5 @@
 public import FoundationEssentials
-import HoldfastExternalPrograms
+package import HoldfastExternalPrograms
 import HoldfastUtilities
 import Logging
 
@@ -47,8 +47,8 @@ public struct LogLine: Sendable {
     }
 
     /// The line as text for standard error.
-    package var text: String {
-        self.text(after: "\(self.time.logText) \(self.level.rawValue) \(self.label): ", omitting: [])
+    package func text(names: Console.Names = .init()) -> String {
+        self.text(after: "\(self.time.logText) \(self.level.rawValue) \(self.label): ", omitting: [], names: names)
     }
 
     /// The line for a terminal, without its time and label.
@@ -58,15 +58,15 @@ public struct LogLine: Sendable {
 
     /// Returns `prefix`, the message and the metadata except `keys` as a single line. Line feeds in the message and the
     /// metadata are escaped.
-    private func text(after prefix: String, omitting keys: Set<String>) -> String {
+    private func text(after prefix: String, omitting keys: Set<String>, names: Console.Names = .init()) -> String {
         var text = prefix
         text.reserveCapacity(self.message.utf8.count + 256)
         text += self.message
         for (key, value) in self.metadata.sorted(by: { $0.key < $1.key }) where !keys.contains(key) {
             text += " "
-            text += key
+            text += key == "manifold" ? names.worker : key
             text += "="
-            text += value
+            text += key == "event" ? names.events[value] ?? value : value
         }
         if text.hasControlCharacters { text = text.escapedForTerminal.replacing("\n", with: "\\n") }
         text += "\n"

@@ -182,7 +182,7 @@ extension EngineMachine {
         }
         if self.nodes[id].userCount > 0 || self.nodes[id].loanCount > 0 { return self.waitingForUsersText(id) }
         if !self.hasRequiredInputs(id) {
-            return "waits for the \(self.wording.term("worker"))s of the old declarations to end"
+            return "waits for the \(self.wording.nouns.worker)s of the old declarations to end"
         }
         guard self.nodes[id].waitsForMembers else { return "waits for its optional inputs to settle" }
         let members = self.nodes[id].inputs.filter { self.isAwaitedMember($0, of: id) }.map {

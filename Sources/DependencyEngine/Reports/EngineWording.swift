@@ -2,10 +2,10 @@
 ///
 /// The engine calls these methods on its own thread, so they must not block.
 package protocol EngineWording: Sendable {
-    /// Returns the word that users see for one of the engine's words, such as `worker` or the name of a state.
-    func term(_ word: String) -> String
-    /// Returns the word that users see for the name of an event.
-    func term(forEvent name: String) -> String
+    /// The words for a worker, for the engine, and for a restart on request.
+    var nouns: (worker: String, engine: String, bounce: String) { get }
+    func name(of state: ManifoldState) -> String
+    func name(of event: EngineEvent.Kind) -> String
     /// Returns the state of a worker as the command `status` shows it.
     func label(of worker: WorkerSummary) -> String
     /// Describes an engine that does not run.
@@ -25,8 +25,9 @@ package protocol EngineWording: Sendable {
 }
 
 extension EngineWording {
-    package func term(_ word: String) -> String { word }
-    package func term(forEvent name: String) -> String { name }
+    package var nouns: (worker: String, engine: String, bounce: String) { ("worker", "engine", "bounce") }
+    package func name(of state: ManifoldState) -> String { state.rawValue }
+    package func name(of event: EngineEvent.Kind) -> String { event.rawValue }
     package func label(of worker: WorkerSummary) -> String { worker.isFinishedJob ? "done" : worker.state.rawValue }
     package func text(of state: EngineState) -> String { "the engine is \(state.rawValue)" }
     package func text(of reason: StopReason, input: String?) -> String? { nil }

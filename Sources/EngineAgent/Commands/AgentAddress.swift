@@ -72,9 +72,10 @@ struct SocketAddressOption<Program: Agent>: AgentAddress {
 
 /// The options of an agent's command `logs`.
 package struct LogsOption<Address: AgentAddress>: JournalUnit {
-    package typealias Wording = Address.Unit.Wording
-
     package static var program: String { Address.Unit.program }
+    package static var noun: String { Address.Unit.noun }
+    package static var listCommand: String { Address.Unit.listCommand }
+    package static var eventNames: [String: String] { Address.Unit.eventNames }
 
     @OptionGroup var journal: Address.Unit
     @OptionGroup var address: Address

@@ -86,7 +86,7 @@ extension EngineRunner {
             isReady: ready.union(excused).isSuperset(of: own + programs) && justStarted.isDisjoint(with: programs),
             isHealthy: missing == nil && recent == nil,
             summary:
-                "\(listed.count { $0.state == .ready && !unsettled.contains($0.name) }) of \(listed.count) \(self.wording.term("worker"))s are ready"
+                "\(listed.count { $0.state == .ready && !unsettled.contains($0.name) }) of \(listed.count) \(self.wording.nouns.worker)s are ready"
         )
         if !standby.isEmpty { health.summary += ", \(standby.count) on standby" }
         let degraded = listed.filter { $0.degraded != nil }

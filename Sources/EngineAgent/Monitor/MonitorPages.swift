@@ -24,7 +24,7 @@ struct MonitorPages: Sendable {
         Task(executorPreference: Engine.threads) { [events = self.engine.observe()] in
             for await event in events {
                 guard let name = event.manifold else { continue }
-                let line = "\(Date().formatted(.iso8601)) \(self.wording.term(forEvent: event.kind.rawValue))"
+                let line = "\(Date().formatted(.iso8601)) \(self.wording.name(of: event.kind))"
                 self.recentEvents.withLock { recent in
                     recent[name] = recent[name, default: []].suffix(19) + [line]
                     if event.kind == .uninstalled { recent[name] = nil }
@@ -49,13 +49,13 @@ struct MonitorPages: Sendable {
         case let path? where path.hasPrefix("/health/"):
             let name = String(path.dropFirst("/health/".count))
             guard let health = try? await self.engine.runner.health(of: name) else {
-                return text(.notFound, "no \(self.wording.term("worker")) has this name")
+                return text(.notFound, "no \(self.wording.nouns.worker) has this name")
             }
             return text(health.isServing ? .ok : .serviceUnavailable, health.states)
         case "/":
             do {
                 let focus = url?.queryItems?.first { $0.name == "worker" }?.value
-                let page = try await Terms.$wording.withValue(self.wording) { try await self.workers(focus: focus) }
+                let page = try await self.workers(focus: focus)
                 return (.ok, "text/html; charset=utf-8", Array(page.utf8))
             } catch { return text(.notFound, "\(error)") }
         default: return text(.notFound, "use /, /health, /health/NAME or /metrics")
@@ -95,7 +95,7 @@ struct MonitorPages: Sendable {
             return "<tr><td><a href=\"\((link.string ?? "").escapedForMarkup)\">\(worker.name.escapedForMarkup)</a>"
                 + cells.map { "<td>\($0.escapedForMarkup)" }.joined()
         }
-        let noun = self.wording.term("worker")
+        let noun = self.wording.nouns.worker
         return """
             <!doctype html>
             <html lang="en">
@@ -110,7 +110,7 @@ struct MonitorPages: Sendable {
             <p>\(await self.text(of: health).escapedForMarkup)
             <p><a href="?">All \(noun)s</a> · <a href="metrics">Metrics</a>
             \(explanation)
-            <div>\(report.withoutImpliedEdges().graph(.svg))</div>
+            <div>\(report.withoutImpliedEdges().graph(.svg, wording: self.wording))</div>
             <table><tr><th>Name<th>State<th>Starts<th>Failures<th>Waits for
             \(rows.joined(separator: "\n"))
             </table>

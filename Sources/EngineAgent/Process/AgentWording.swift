@@ -1,4 +1,6 @@
 package import DependencyEngine
+package import DependencyEngineTools
+package import HoldfastExternalPrograms
 package import HoldfastWire
 package import Logging
 
@@ -6,6 +8,8 @@ package import Logging
 package protocol AgentWording: EngineWording {
     /// The command that lists all workers.
     var listCommand: String { get }
+    /// The key for the name of a worker, and other names for events, in the log lines in a pipe or a file.
+    var logNames: Console.Names { get }
 
     /// Describes an error for the command that has waited for it.
     func text(of error: EngineError) -> String
@@ -17,10 +21,17 @@ package protocol AgentWording: EngineWording {
     func line(for request: EngineMethod, worker: String, usesJournal: Bool) -> (level: Logger.Level, text: String)
     /// Returns the log line for a worker that stays down because of an earlier run of the agent.
     func line(forSavedPark worker: String, reason: String) -> String
+
+    // What the commands print with `--format json`.
+    func json(of status: AgentStatus, workers: [ManifoldReport]) throws -> JSONValue
+    func json(of explanation: Explanation) throws -> JSONValue
+    func json(of impact: Impact) throws -> JSONValue
+    func json(of timeline: Timeline) throws -> JSONValue
 }
 
 extension AgentWording {
     package var listCommand: String { "engine report" }
+    package var logNames: Console.Names { Console.Names() }
 
     package func text(of error: EngineError) -> String { error.description }
     package func summary(of error: EngineError) -> String { error.description }
@@ -38,6 +49,14 @@ extension AgentWording {
     package func line(forSavedPark worker: String, reason: String) -> String {
         "\(worker) does not start until it is resumed: \(reason)"
     }
+
+    package func json(of status: AgentStatus, workers: [ManifoldReport]) throws -> JSONValue {
+        ["healthy": .bool(status.healthy), "text": .string(status.text), "manifolds": try JSONValue(encoding: workers)]
+    }
+
+    package func json(of explanation: Explanation) throws -> JSONValue { try JSONValue(encoding: explanation) }
+    package func json(of impact: Impact) throws -> JSONValue { try JSONValue(encoding: impact) }
+    package func json(of timeline: Timeline) throws -> JSONValue { try JSONValue(encoding: timeline) }
 }
 
 extension StandardWording: AgentWording {}

@@ -28,8 +28,6 @@ package struct EngineControl: Sendable {
     /// Whether `engine bounce` also starts a worker that an operator has parked. If false, the command is rejected for
     /// such a worker. It is false in a controller (`holdfastd`).
     package var bounceStartsParkedWorker = false
-    /// Lists the files that declare workers, if the agent reads them itself and not as `plugins`.
-    package var declarationFiles: (@Sendable () -> PluginReport)?
     let wording: any AgentWording
 
     /// Creates the control for an engine.
@@ -52,24 +50,17 @@ package struct EngineControl: Sendable {
             guard let request: EngineRequest = try? JSONValue.parse(parameters).decoded() else {
                 throw Failure.notValid("parameters must be an object with strings")
             }
-            return Array(try await Terms.$wording.withValue(self.wording) { try await self.execute(method, request) })
-        } catch let error as Failure {
-            throw error
-        } catch let error as EngineError where error.code == .unknownManifold {
-            throw await self.failure(forUnknown: error.manifolds[0])
-        } catch let error as EngineError {
-            throw Failure(code: "try again", message: self.wording.text(of: error))
-        } catch {
-            throw Failure(code: "", message: "\(error)")
-        }
+            return try await self.execute(method, request)
+        } catch { throw await self.failure(for: error) }
     }
 
-    /// Returns whether one worker runs here and is ready.
-    func status(of name: String) async throws(Failure) -> AgentStatus {
-        guard let health = try? await self.engine.runner.health(of: name) else {
-            throw await self.failure(forUnknown: name)
+    /// Describes an error for the user of a command.
+    func failure(for error: any Error) async -> Failure {
+        guard let error = error as? EngineError else {
+            return error as? Failure ?? Failure(code: "", message: "\(error)")
         }
-        return AgentStatus(healthy: health.isServing, text: health.text, name: name)
+        guard error.code != .unknownManifold else { return await self.failure(forUnknown: error.manifolds[0]) }
+        return Failure(code: "try again", message: self.wording.text(of: error))
     }
 
     private func failure(forUnknown name: String) async -> Failure {
@@ -80,39 +71,45 @@ package struct EngineControl: Sendable {
                 in: installed.map(\.name) + Set(installed.compactMap(\.prefix)).sorted()
             )
         let suggestion = similar.map { "did you mean \($0)?" }
-        let (noun, command) = (self.wording.term("worker"), self.wording.listCommand)
+        let (noun, command) = (self.wording.nouns.worker, self.wording.listCommand)
         return Failure(
             code: "not found",
             message: "there is no \(noun) \(name): \(suggestion ?? "the command '\(command)' lists all \(noun)s")"
         )
     }
 
-    private func execute(_ method: EngineMethod, _ request: EngineRequest) async throws -> Data {
+    private func execute(_ method: EngineMethod, _ request: EngineRequest) async throws -> [UInt8] {
         var name: String {
             get throws(Failure) {
                 if let name = request.name, !name.isEmpty { return name }
                 throw .notValid("\"name\" must be the name of a worker")
             }
         }
-        let encoder = JSONEncoder()
+        func answer(_ key: String, _ value: JSONValue, text: String) -> [UInt8] {
+            JSONValue.members([key: value, "text": .string(text)]).serialized
+        }
         switch method {
-        case .report: return try encoder.encode(await self.engine.detailedReport(within: .seconds(1)))
-        case .plugins: return try encoder.encode(self.declarationFiles?() ?? self.plugins?.report ?? PluginReport())
+        case .report: return try await self.engine.detailedReport(within: .seconds(1)).encoded
+        case .plugins: return try (self.plugins?.report ?? PluginReport()).encoded
         case .why:
             let explanation = try await self.engine.runner.labelled(self.engine.why(name))
             let crash = self.faults?.lastCrash(of: explanation).map { "\n\($0)" } ?? ""
-            return try encoder.encode(
-                Why(explanation: explanation, text: await self.engine.runner.text(of: explanation) + crash)
-            )
+            let text = await self.engine.runner.text(of: explanation) + crash
+            return try answer("explanation", self.wording.json(of: explanation), text: text)
         case .impact:
             let impact = try await self.engine.impact(name)
-            return try encoder.encode(ImpactAnswer(impact: impact, text: impact.text))
+            return try answer("impact", self.wording.json(of: impact), text: impact.text(wording: self.wording))
         case .timeline:
             let window = try Self.window(request.window ?? "start")
             let timeline = await self.engine.timeline()
             switch request.format ?? "json" {
-            case "json": return try encoder.encode(TimelineAnswer(timeline: timeline, text: timeline.text(window)))
-            case "svg": return try encoder.encode(EngineText(text: timeline.svg(window), format: "svg"))
+            case "json":
+                return try answer(
+                    "timeline",
+                    self.wording.json(of: timeline),
+                    text: timeline.text(window, wording: self.wording)
+                )
+            case "svg": return try EngineText(text: timeline.svg(window, wording: self.wording), format: "svg").encoded
             default: throw Failure.notValid("\"format\" must be \"json\" or \"svg\"")
             }
         case .graph:
@@ -127,7 +124,7 @@ package struct EngineControl: Sendable {
             if request.nested == "folded" { report = report.foldingPrefixes(except: focus) }
             if let focus { report = try report.focusing(on: focus) }
             if request.edges == "reduced" { report = report.withoutImpliedEdges() }
-            return try encoder.encode(EngineText(text: report.graph(format), format: format.rawValue))
+            return try EngineText(text: report.graph(format, wording: self.wording), format: format.rawValue).encoded
         case .fail:
             guard self.faultInjection else {
                 throw Failure(
@@ -169,7 +166,7 @@ package struct EngineControl: Sendable {
             try await self.engine.resume(name)
             guard isSaved else { throw Failure.notSaved }
         }
-        return Data("{}".utf8)
+        return Array("{}".utf8)
     }
 
     /// Saves that an operator has parked or resumed a worker, so that this still applies after the agent restarts.
@@ -182,21 +179,6 @@ package struct EngineControl: Sendable {
                 for name in names { if request == .park { record.park(name, at: Date()) } else { record.resume(name) } }
             }
         }.value
-    }
-
-    private struct Why: Encodable {
-        var explanation: Explanation
-        var text: String
-    }
-
-    private struct ImpactAnswer: Encodable {
-        var impact: Impact
-        var text: String
-    }
-
-    private struct TimelineAnswer: Encodable {
-        var timeline: Timeline
-        var text: String
     }
 
     private static func window(_ text: String) throws(Failure) -> Timeline.Window {
@@ -229,4 +211,9 @@ extension EngineControl.Failure {
 /// The error with which `engine fail` stops a worker.
 private struct InjectedFault: Error, CustomStringConvertible {
     var description: String { "failed on request (fault injection)" }
+}
+
+extension Encodable {
+    /// The value as JSON, for a response.
+    var encoded: [UInt8] { get throws { Array(try JSONEncoder().encode(self)) } }
 }

@@ -1,3 +1,4 @@
+package import DependencyEngine
 import FoundationEssentials
 import HoldfastSystemd
 import HoldfastUtilities
@@ -6,59 +7,63 @@ import HoldfastUtilities
 /// `event`.
 package struct JournalCatalog {
     let program: String
+    private let wording: any EngineWording
 
-    package init(program: String) { self.program = program }
+    package init(program: String, wording: any EngineWording = StandardWording()) {
+        (self.program, self.wording) = (program, wording)
+    }
 
     private var events: [(name: String, subject: String, help: String)] {
         let why = "If it stays down, run `\(self.program) why @WORKER@`."
+        let (worker, parked) = (self.wording.nouns.worker, self.wording.name(of: ManifoldState.parked))
         return [
             (
                 "agent-started", "The agent is starting",
                 "If this repeats, find the cause with `\(self.program) logs --since 10m`."
             ),
-            ("agent-ready", "The agent is ready", "Its essential workers run. No action is needed."),
-            ("agent-stopped", "The agent has stopped", "All workers have stopped cleanly."),
+            ("agent-ready", "The agent is ready", "Its essential \(worker)s run. No action is needed."),
+            ("agent-stopped", "The agent has stopped", "All \(worker)s have stopped cleanly."),
             (
                 "agent-failed", "The agent has ended with an error",
                 "Fix the problem in the message. After exit status 78, systemd does not restart it."
             ),
-            ("reloaded", "The settings were reloaded", "The workers whose settings have changed restart."),
+            ("reloaded", "The settings were reloaded", "The \(worker)s whose settings have changed restart."),
             (
                 "reload-failed", "The settings could not be reloaded",
                 "The agent keeps its settings, but cannot start with this file. Fix it, and reload."
             ),
-            ("started", "The worker @WORKER@ has started", "Workers that need it wait until it is ready."),
-            ("ready", "The worker @WORKER@ is ready", "Workers that need it can start now."),
+            ("started", "The \(worker) @WORKER@ has started", "Other \(worker)s that need it wait until it is ready."),
+            ("ready", "The \(worker) @WORKER@ is ready", "Other \(worker)s that need it can start now."),
             (
-                "backing-off", "The worker @WORKER@ has failed and will be restarted",
+                "backing-off", "The \(worker) @WORKER@ has failed and will be restarted",
                 "Attempt @ATTEMPT@ follows at @NEXT_TRY@. If this repeats, fix the problem in the message."
             ),
             (
-                "failed", "The worker @WORKER@ has failed",
-                "The engine does not restart it. Fix the problem in the message."
+                "failed", "The \(worker) @WORKER@ has failed",
+                "The agent does not restart it. Fix the problem in the message."
             ),
-            ("bounced", "The worker @WORKER@ is being restarted", why),
-            ("stopped", "The worker @WORKER@ has stopped", why),
-            ("parked", "The worker @WORKER@ is parked", "Start it with `\(self.program) start @WORKER@`."),
+            ("bounced", "The \(worker) @WORKER@ is being restarted", why),
+            ("stopped", "The \(worker) @WORKER@ has stopped", why),
+            ("parked", "The \(worker) @WORKER@ is \(parked)", "Start it with `\(self.program) start @WORKER@`."),
             (
                 "crashed", "The previous run of the agent has crashed",
-                "The lines before its end show where. A worker that keeps crashing may be quarantined."
+                "The lines before its end show where. A \(worker) that keeps crashing may be quarantined."
             ),
             (
-                "quarantined", "The worker @WORKER@ is parked because it kept crashing the agent",
+                "quarantined", "The \(worker) @WORKER@ is \(parked) because it kept crashing the agent",
                 "Fix it, and run `\(self.program) start @WORKER@`."
             ),
             (
                 "plugin-rejected", "A plugin was rejected",
-                "The other workers keep running. Fix the problem in the message, and reload."
+                "The other \(worker)s keep running. Fix the problem in the message, and reload."
             ),
-            ("resumed", "The worker @WORKER@ is no longer parked", why),
+            ("resumed", "The \(worker) @WORKER@ is no longer \(parked)", why),
             (
-                "abandoned", "The worker @WORKER@ did not stop in time",
+                "abandoned", "The \(worker) @WORKER@ did not stop in time",
                 "It may still use a thread or files. Restart the agent to end it."
             ),
             (
-                "worker-changed", "An operator has changed a worker",
+                "worker-changed", "An operator has changed a \(worker)",
                 "Check the result with `\(self.program) status`."
             ),
             ("lines-dropped", "@COUNT@ log lines were dropped", "The journal was stopped or too slow."),

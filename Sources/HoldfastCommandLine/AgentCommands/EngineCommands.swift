@@ -68,7 +68,7 @@ struct EngineOptions<Address: EngineAddress>: ParsableArguments {
         let (json, heading) = try await self.address.response(method, request)
         let response: Response = try json.decoded()
         try self.output.print(
-            json: Address.Unit.Wording.translate(json).description,
+            json: json.description,
             text: "\(heading)\(text(response))"
         )
     }
@@ -251,7 +251,7 @@ package struct EngineTimeline<Address: EngineAddress>: AsyncParsableCommand {
         let text = try response.decoded(as: EngineText.self).text
         switch self.format {
         case .text: try self.output.write("\(heading)\(text)")
-        case .json: try self.output.write(Address.Unit.Wording.translate(response["timeline"] ?? [:]).description)
+        case .json: try self.output.write((response["timeline"] ?? [:]).description)
         case .svg: try self.output.write(text)
         }
     }

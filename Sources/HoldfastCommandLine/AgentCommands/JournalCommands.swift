@@ -8,10 +8,14 @@ package import HoldfastWire
 
 /// The options that select an agent's entries in the journal.
 package protocol JournalUnit: ParsableArguments, Sendable {
-    associatedtype Wording: CommandWording = WorkerWording
-
     /// The name under which the agent logs.
     static var program: String { get }
+    /// The word for a worker.
+    static var noun: String { get }
+    /// The command that lists all workers.
+    static var listCommand: String { get }
+    /// The events that the agent's commands call differently than the journal does.
+    static var eventNames: [String: String] { get }
     /// The unit to show, such as `shop.service`. Nil selects all units in which the agent has run.
     var unit: String? { get }
 
@@ -21,7 +25,9 @@ package protocol JournalUnit: ParsableArguments, Sendable {
 }
 
 extension JournalUnit {
-    static var noun: String { Wording.noun }
+    package static var noun: String { "worker" }
+    package static var listCommand: String { "engine report" }
+    package static var eventNames: [String: String] { [:] }
 
     package func recentLines(_ parameters: [String: String]) async throws -> RecentLines? { nil }
 }
@@ -80,13 +86,10 @@ package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
                 let time = Date(timeIntervalSince1970: line.time)
                 guard time >= self.journal.since ?? time else { continue }
                 try self.journal.output.print(
-                    json: Unit.Wording.translate(
-                        .members([
-                            "time": .string(time.logText), "worker": .text(line.worker),
-                            "message": .string(line.message),
-                            "unfinished": line.isUnfinished.map { .bool($0) },
-                        ])
-                    ).description,
+                    json: JSONValue.members([
+                        "time": .string(time.logText), Unit.noun: .text(line.worker), "message": .string(line.message),
+                        "unfinished": line.isUnfinished.map { .bool($0) },
+                    ]).description,
                     text:
                         "\(time.localText("%F %T")) \((line.isEvent == true ? nil : line.worker) ?? Unit.program): \(line.message)"
                 )
@@ -179,7 +182,7 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
         if !mayBeEmpty, !mayHaveLines {
             Terminal.printError(
                 try await !JournalQuery(matching: [["SYSLOG_IDENTIFIER": Unit.program]]).last(1).isEmpty
-                    ? "the journal has no lines of this \(Unit.noun) or unit: check the names, for example with the command '\(Unit.Wording.listCommand)'"
+                    ? "the journal has no lines of this \(Unit.noun) or unit: check the names, for example with the command '\(Unit.listCommand)'"
                     : "the journal has no lines of \(Unit.program): run this on a host where it is a service of systemd, as root or in the group systemd-journal"
             )
             guard self.follow else { throw ExitCode.failure }
@@ -223,7 +226,7 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
 
     private func print(_ entry: JournalEntry, text: String?) throws {
         guard let text else { return }
-        try self.output.print(json: Unit.Wording.translate(entry.json).description, text: entry.line(with: text))
+        try self.output.print(json: entry.json(for: Unit.self).description, text: entry.line(with: text))
     }
 
     private static func time(_ argument: String) throws -> Date {
@@ -286,14 +289,15 @@ extension JournalEntry {
         return plain.escapedForTerminal.replacing("\t", with: "    ").replacing("\n", with: "\n    ")
     }
 
-    fileprivate var json: JSONValue {
+    fileprivate func json(for agent: (some JournalUnit).Type) -> JSONValue {
         func number(_ field: String) -> JSONValue? { .number(self[field].flatMap { UInt64($0) }) }
         return .members([
             "time": .string(self.time.logText),
             "unit": .string(self.unit), "unit-owner": .text(self.unitOwner), "pid": number(self.processField),
             "level": .string(self.level),
             "message": .string(self.message),
-            "event": .text(self["EVENT"]), "message-id": .text(self["MESSAGE_ID"]), "worker": .text(self["WORKER"]),
+            "event": .text(self["EVENT"].map { agent.eventNames[$0] ?? $0 }), "message-id": .text(self["MESSAGE_ID"]),
+            agent.noun: .text(self["WORKER"]),
             "generation": number("GENERATION"), "attempt": number("ATTEMPT"), "reason": .text(self["REASON"]),
             "next-try": .text(self["NEXT_TRY"]), "cursor": .string(self.cursor),
         ])

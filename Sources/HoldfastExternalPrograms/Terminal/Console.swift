@@ -5,9 +5,9 @@ import HoldfastUtilities
 /// One of a process's own log lines.
 package protocol ConsoleLine {
     var time: Date { get }
-    var metadata: [String: String] { get set }
+    var metadata: [String: String] { get }
     /// The whole line, for a pipe or a file.
-    var text: String { get }
+    func text(names: Console.Names) -> String
     func shortText(omitting keys: Set<String>) -> String
 }
 
@@ -33,6 +33,16 @@ package final class Console: Sendable {
         var source: OutputSource?
         /// The length in bytes of the first line's prefix, which shows the time and the worker's name.
         var prefixLength = 0
+    }
+
+    /// What a pipe or a file calls a worker, and the events whose names differ from those in the journal.
+    package struct Names: Sendable {
+        package let worker: String
+        package let events: [String: String]
+
+        package init(worker: String = "manifold", events: [String: String] = [:]) {
+            (self.worker, self.events) = (worker, events)
+        }
     }
 
     private struct Memory {
@@ -61,7 +71,7 @@ package final class Console: Sendable {
     private let cursors = Locked<[StandardStream: TerminalCursor]>([:])
     private let nameWidth = Locked(Console.ownName.count)
     private let memory = Locked(Memory())
-    private let translate = LockedClosure<@Sendable ([String: String]) -> [String: String]>()
+    package let names = Locked(Names())
 
     package init() {
         var (output, errors) = (stat(), stat())
@@ -142,11 +152,6 @@ package final class Console: Sendable {
         return Output(bytes: result, source: source, prefixLength: prefix.count)
     }
 
-    /// Changes the metadata that the agent's own lines show in a pipe or a file.
-    package func translateMetadata(with translate: @escaping @Sendable ([String: String]) -> [String: String]) {
-        self.translate.replace(with: translate)
-    }
-
     /// Formats one of the agent's own log lines, and stores it for the command `logs`. The caller must already have
     /// hidden the secrets in it.
     package func format(_ line: some ConsoleLine) -> Output {
@@ -154,9 +159,7 @@ package final class Console: Sendable {
         let text = line.shortText(omitting: isEvent ? Self.repeatedKeys : Self.workerKeys)
         self.remember(Array(text.utf8), of: worker, isOwn: true, isEvent: isEvent, at: line.time)
         guard self.terminals.contains(.errors) else {
-            var line = line
-            if let translate = self.translate.current { line.metadata = translate(line.metadata) }
-            return Output(bytes: Array(line.text.utf8))
+            return Output(bytes: Array(line.text(names: self.names.withLock { $0 }).utf8))
         }
         // Begin the engine's messages with a carriage return, so that the message about a shutdown overwrites the ^C
         // that the terminal has printed.
