@@ -23,7 +23,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         settings: LoadedSettings<Settings>,
         stateDirectory: String?,
         linkedPlugins: [LinkedPlugin] = [],
-        pluginDirectory: String?,
+        plugins source: PluginSource?,
         loader: (any SharedObjectLoader)? = nil,
         protectsDeclarations: Bool = true,
         logger: Logger,
@@ -38,9 +38,9 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
                 logger: logger
             )
         }
-        control.plugins = pluginDirectory.map {
+        control.plugins = source.map {
             ExternalWorkers(
-                directory: $0,
+                source: $0,
                 protectsDeclarations: protectsDeclarations,
                 loader: loader,
                 faults: control.faults,

@@ -37,14 +37,8 @@ struct RunningStack: Supervised {
             try process.start(version: programVersion, path: StackOptions.settingsFile) as LoadedSettings<NoSettings>
         (self.command, self.process, self.location) = (command, process, location)
         self.progress = Locked(StackProgress(logger: process.logger))
-        self.stack = Stack(source, selection: command.selection)
-        self.configured = try await self.stack.makeEngine(
-            settings,
-            state: state,
-            logger: process.logger,
-            metrics: metrics.factory
-        )
-        self.stack.commit(logger: process.logger)
+        self.stack = Stack(selection: command.selection, logger: process.logger, metrics: metrics.factory)
+        self.configured = try await self.stack.load(source, settings: settings, state: state, logger: process.logger)
         try await metrics.serve(self, name: HoldfastAgent.name, logger: process.logger)
     }
 
@@ -58,7 +52,7 @@ struct RunningStack: Supervised {
         if report.state == .running, report.manifolds.allSatisfy({ manual.contains($0.name) }) {
             return AgentHealth(unhealthy: "nothing runs, because all programs are manual")
         }
-        var rules = HealthRules(essential: [], essentialPrograms: self.stack.essentialPrograms)
+        var rules = HealthRules(essential: [], essentialPrograms: self.control.plugins?.essentialWorkers ?? [])
         rules.watchesAll = true
         rules.unlisted = [Resource<any ProgramLeases>.programLeases.name]
         return await runner.health(report, rules)
@@ -83,9 +77,7 @@ struct RunningStack: Supervised {
     }
 
     func reload() async throws -> String {
-        let summary = try await self.configured.reload(in: self.process, path: StackOptions.settingsFile)
-        self.stack.commit(logger: self.process.logger)
-        return summary
+        try await self.configured.reload(in: self.process, path: StackOptions.settingsFile)
     }
 
     func plannedEnd(after error: EngineError?) -> String? {
@@ -95,6 +87,7 @@ struct RunningStack: Supervised {
     func exitStatus(after error: EngineError?) -> Int32 {
         // If the agent stops before an awaited program has ended by itself, exit with a failure, because interrupted
         // tests have not passed.
-        self.stack.statusOfEndingProgram ?? (self.stack.awaitsProgram ? EXIT_FAILURE : error?.exitStatus ?? 0)
+        let awaitsProgram = self.control.plugins?.programs.contains(where: self.stack.awaits) == true
+        return self.stack.statusOfEndingProgram ?? (awaitsProgram ? EXIT_FAILURE : error?.exitStatus ?? 0)
     }
 }

@@ -49,10 +49,7 @@ struct CheckStack: AsyncParsableCommand {
             if !StackOptions.isService {
                 Terminal.write("stack \(source.path.escapedForTerminal)\n", toStandardError: true)
             }
-            let stack = Stack(source)
-            let configured = try await stack.makeEngine($0, logger: $1)
-            for warning in stack.warnings { Terminal.printError("warning: \(warning)") }
-            return configured
+            return try await Stack(logger: $1).load(source, settings: $0, logger: $1)
         }
     }
 }

@@ -67,9 +67,9 @@ struct StackOptions: ParsableArguments, Sendable {
     }
 
     /// Returns the files to read. Throws if the user has probably started the agent in the wrong folder.
-    func source() throws -> StackSource {
+    func source() throws -> PluginSource {
         if self.directory == nil, !Self.isService { try Self.requireOnlyServiceStack() }
-        var source = StackSource(
+        var source = PluginSource(
             directory: self.directory ?? Self.serviceFolder,
             file: self.stackFile?.lastPathComponent
         )

@@ -42,7 +42,7 @@ extension ControllerAgent {
             engine,
             settings: settings,
             stateDirectory: recordsFaults ? configuration.dataDirectory : nil,
-            pluginDirectory: configuration.pluginDirectory?.path,
+            plugins: configuration.pluginDirectory.map { PluginSource(directory: $0.path) },
             loader: SharedObjects(logger: logger),
             logger: logger
         ) { settings in

@@ -108,7 +108,7 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
             settings: settings,
             stateDirectory: state,
             linkedPlugins: Program.plugins,
-            pluginDirectory: self.plugins.map(absolutePath) ?? Program.pluginDirectory,
+            plugins: (self.plugins ?? Program.pluginDirectory).map { PluginSource(directory: $0) },
             protectsDeclarations: false,
             logger: logger
         ) {

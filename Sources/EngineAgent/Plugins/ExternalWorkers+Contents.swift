@@ -16,6 +16,7 @@ extension ExternalWorkers {
 
     /// The plugins that run after a start or a reload, by the names of their files.
     struct Contents: Sendable {
+        let source: PluginSource
         /// The version of each plugin that was running before this reload.
         var previous: [String: Version] = [:]
         var versions: [String: Version] = [:]
@@ -30,8 +31,10 @@ extension ExternalWorkers {
 
         var graph: Graph { Self.graph(of: self.versions) }
 
+        var programs: [ProgramEntry] { self.versions.sorted { $0.key < $1.key }.flatMap(\.value.programs) }
+
         var essentialWorkers: [String] {
-            let programs = self.versions.values.flatMap(\.programs)
+            let programs = self.programs
             // If a changed file is rejected, the previous version of its programs keeps running. For these programs,
             // use the previous value of `essential`.
             return Set(self.declaredEssential).subtracting(programs.map(\.name)).sorted()
@@ -44,7 +47,8 @@ extension ExternalWorkers {
 
         mutating func reject(_ name: String, _ error: any Error) {
             self.versions[name] = self.previous[name]
-            self.refused.append(.init(name: name, reason: error.readableText))
+            let reason = (error as? PluginRejection).map { "\(self.source.title(of: name)) \($0.problem)" }
+            self.refused.append(.init(name: name, reason: reason ?? error.readableText))
             self.refused.sort { $0.name < $1.name }
         }
 
@@ -55,6 +59,8 @@ extension ExternalWorkers {
             in engine: Engine,
             graph: (LinkedPlugin, _ origin: String) throws -> Graph
         ) async throws {
+            let hasCluster = own.names.contains(Resource<any ProgramLeases>.programLeases.name)
+            if let stack = self.source.stack { return try self.declare(stack, hasCluster: hasCluster) }
             for (name, version) in self.versions {
                 guard let plugin = version.sharedObject else { continue }
                 do { self.versions[name]?.graph = try graph(plugin, name) } catch {
@@ -66,28 +72,43 @@ extension ExternalWorkers {
             }
             // Declare the external programs last, because they can depend on the workers of Swift plugins (`.so`
             // files).
-            let set = ProgramSet(
-                self.versions.values.flatMap(\.programs),
-                otherWorkers: own.names + self.graph.names + self.programNames,
-                hasCluster: own.names.contains(Resource<any ProgramLeases>.programLeases.name)
-            )
+            let others = own.names + self.graph.names + self.programNames
+            self.declare(ProgramSet(self.programs, otherWorkers: others, hasCluster: hasCluster)) { entry, set in
+                guard entry.declaration.manual || entry.declaration.endsStack else {
+                    return try set.manifold(for: entry)
+                }
+                throw entry.error(
+                    entry.declaration.manual ? .manual : .endsStack,
+                    "has no effect in a plugin: remove it"
+                )
+            }
+            await self.rejectConflicts { versions in
+                await engine.runner.problem(reloading: own.adding { Self.graph(of: versions) })
+            }
+        }
+
+        private mutating func declare(_ stack: any StackRules, hasCluster: Bool) throws {
+            try self.requireAll()
+            guard !self.programs.isEmpty else {
+                let file = self.source.path(of: self.source.file ?? ProgramFiles.stackName)
+                let problem = "the stack has no programs: add a line such as 'web: ./server' to \(file)"
+                throw ConfigurationError(([problem] + self.warnings).joined(separator: "; "))
+            }
+            let set = ProgramSet(self.programs, hasCluster: hasCluster)
+            try stack.check(set)
+            self.declare(set, with: stack.manifold)
+            try self.requireAll()
+        }
+
+        private mutating func declare(_ set: ProgramSet, with manifold: (ProgramEntry, ProgramSet) throws -> Manifold) {
             for (name, version) in self.versions where version.sharedObject == nil {
                 do {
-                    for entry in version.programs where entry.declaration.manual || entry.declaration.endsStack {
-                        throw entry.error(
-                            entry.declaration.manual ? .manual : .endsStack,
-                            "has no effect in a plugin: remove it"
-                        )
-                    }
-                    self.versions[name]?.graph = Graph(try version.programs.map { try set.manifold(for: $0) }).ofPlugin(
+                    self.versions[name]?.graph = Graph(try version.programs.map { try manifold($0, set) }).ofPlugin(
                         name
                     )
                 } catch { self.reject(name, error) }
             }
             self.missingParts = set.missingParts
-            await self.rejectConflicts { versions in
-                await engine.runner.problem(reloading: own.adding { Self.graph(of: versions) })
-            }
         }
 
         /// Throws an error with one line for each problem, if a file was rejected.

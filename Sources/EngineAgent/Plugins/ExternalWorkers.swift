@@ -1,5 +1,4 @@
 package import DependencyEngine
-import FoundationEssentials
 import Glibc
 import HoldfastCCrash
 import HoldfastCommandLine
@@ -15,13 +14,13 @@ package protocol SharedObjectLoader: Sendable {
     func load(_ file: PluginFile, faults: FaultHistory?) throws -> any EnginePlugin.Type
 }
 
-/// Reads the plugins of a directory: external programs (see `ProgramFiles`), and shared objects (`NAME.so`) if it has a
+/// Reads a stack, or the plugins of a directory: external programs (see `ProgramFiles`), and shared objects (`NAME.so`) if it has a
 /// loader.
 ///
 /// A reload calls `read`, `Contents.declare` and `commit`, in this order and from one task. The properties are
 /// thread-safe.
 package struct ExternalWorkers: Sendable {
-    private let directory: PluginDirectory
+    private let source: PluginSource
     /// Whether to reject program files that other users can change, even if the agent does not run as root.
     private let protectsDeclarations: Bool
     private let faults: FaultHistory?
@@ -31,21 +30,18 @@ package struct ExternalWorkers: Sendable {
     private let installed = Locked<Contents?>(nil)
 
     init(
-        directory: String,
+        source: PluginSource,
         protectsDeclarations: Bool,
         loader: (any SharedObjectLoader)?,
         faults: FaultHistory?,
         logger: Logger
     ) {
         holdfast_attribute_crashes(nil)
-        self.directory = PluginDirectory(
-            path: directory.hasPrefix("/") ? directory : "\(FileManager.default.currentDirectoryPath)/\(directory)"
-        )
-        self.protectsDeclarations = protectsDeclarations
+        (self.source, self.protectsDeclarations) = (source, protectsDeclarations)
         (self.loader, self.faults, self.logger) = (loader, faults, logger)
     }
 
-    private var current: Contents { self.installed.withLock { $0 } ?? Contents() }
+    private var current: Contents { self.installed.withLock { $0 } ?? Contents(source: self.source) }
 
     /// The problem and the remedy for each plugin that was rejected at the start or the latest reload.
     package var rejections: [String] { self.current.refused.map(\.reason.asOneLine) }
@@ -59,7 +55,7 @@ package struct ExternalWorkers: Sendable {
 
     var report: PluginReport {
         let current = self.current
-        var report = PluginReport(directory: self.directory.path)
+        var report = PluginReport(directory: self.source.directory)
         report.loaded = current.versions.sorted { $0.key < $1.key }.map { name, version in
             var loaded = PluginReport.Loaded(
                 name: name,
@@ -73,19 +69,30 @@ package struct ExternalWorkers: Sendable {
         return report
     }
 
+    package var programs: [ProgramEntry] { self.current.programs }
+
     /// The programs with the key `essential`, including rejected ones.
     package var essentialWorkers: [String] { self.current.essentialWorkers }
+
+    /// The files that declare programs, and are new or have changed since they were loaded. Blocks to read them again.
+    var editedFiles: [String] {
+        guard let (directory, names) = try? self.list() else { return [] }
+        let (current, loaded) = (names.filter { !self.isSharedObject($0) }, self.current.versions)
+        return Set(current + loaded.keys.filter { !self.isSharedObject($0) }).sorted().filter {
+            (try? self.programFile($0, in: directory))?.checksum != loaded[$0]?.checksum
+        }
+    }
 
     /// Reads all files, and decodes the settings of the shared objects. If a changed file is rejected, its previous
     /// version stays.
     ///
     /// Throws if the directory cannot be used at the start, or if the settings of a running plugin have become invalid.
     func read<Settings>(addingTo settings: inout LoadedSettings<Settings>) throws -> Contents {
-        var contents = Contents(previous: self.current.versions)
+        var contents = Contents(source: self.source, previous: self.current.versions)
         do { try self.readFiles(into: &contents) } catch {
-            guard self.installed.withLock({ $0 != nil }) else { throw error }
+            guard self.source.stack == nil, self.installed.withLock({ $0 != nil }) else { throw error }
             contents.versions = contents.previous
-            contents.reject(self.directory.path, error)
+            contents.reject(self.source.directory, error)
         }
         for (name, version) in contents.versions.sorted(by: { $0.key < $1.key }) {
             guard let plugin = version.sharedObject else { continue }
@@ -100,12 +107,23 @@ package struct ExternalWorkers: Sendable {
         return contents
     }
 
+    /// Whether to reject program files that other users can change. For `.so` files, this check always applies.
+    private var isProtected: Bool { self.source.file == nil && (self.protectsDeclarations || geteuid() == 0) }
+
+    private func isSharedObject(_ name: String) -> Bool { self.loader != nil && name.hasSuffix(".so") }
+
+    private func list() throws -> (directory: PluginDirectory, names: [String]) {
+        let directory = try PluginDirectory(path: self.source.directory).resolved(isProtected: self.isProtected)
+        let suffixes = (self.loader == nil ? [] : [".so"]) + [ProgramFiles.stackName]
+        return (directory, try self.source.file.map { [$0] } ?? directory.list(suffixes: suffixes))
+    }
+
+    private func programFile(_ name: String, in directory: PluginDirectory) throws -> PluginFile {
+        try PluginFile(name, in: directory, largest: ProgramFiles.largestSize, isProtected: self.isProtected)
+    }
+
     private func readFiles(into contents: inout Contents) throws {
-        // Decide whether to reject program files that other users can change. For `.so` files, this check always
-        // applies.
-        let isProtected = self.protectsDeclarations || geteuid() == 0
-        let directory = try self.directory.resolved(isProtected: isProtected)
-        let names = try directory.list(suffixes: (self.loader == nil ? [] : [".so"]) + [ProgramFiles.stackName])
+        let (directory, names) = try self.list()
         for name in names {
             do {
                 if let loader = self.loader, name.hasSuffix(".so") {
@@ -116,23 +134,20 @@ package struct ExternalWorkers: Sendable {
                     )
                     continue
                 }
-                let file = try PluginFile(
-                    name,
-                    in: directory,
-                    largest: ProgramFiles.largestSize,
-                    isProtected: isProtected
-                )
+                let file = try self.programFile(name, in: directory)
                 let outline = ProgramFiles.outline(file.bytes)
                 contents.programNames += outline.map(\.name)
                 contents.declaredEssential += outline.filter(\.isEssential).map(\.name)
-                let programs = try ProgramFiles.read(file.bytes, path: file.path, directory: self.directory.path)
+                let programs = try ProgramFiles.read(file.bytes, path: file.path, directory: self.source.directory)
                 contents.warnings += ProgramFiles.likelyMistakes(in: programs)
                 contents.versions[name] = Version(checksum: file.checksum, programs: programs)
             } catch { contents.reject(name, error) }
         }
-        contents.warnings += ProgramFiles.warnings(
-            aboutIgnored: (try? directory.list(suffixes: [".yaml", ".yml"])) ?? []
-        )
+        let others = self.source.file == nil ? try? directory.list(suffixes: [".yaml", ".yml"]) : nil
+        contents.warnings += ProgramFiles.warnings(aboutIgnored: others ?? [])
+        contents.warnings += self.source.ignored.map {
+            "ignoring \($0), because there is also \(self.source.path): remove one of them"
+        }
     }
 
     /// Records and logs that the engine now runs these plugins.
@@ -148,7 +163,7 @@ package struct ExternalWorkers: Sendable {
         for name in Set(contents.versions.keys).union(contents.previous.keys).sorted()
         where contents.versions[name]?.checksum != contents.previous[name]?.checksum {
             let change = contents.versions[name].map { "loaded, with \($0.graph.names.abbreviated())" } ?? "removed"
-            self.logger.notice("plugin \(name) was \(change)")
+            self.logger.notice("\(self.source.title(of: name)) was \(change)")
         }
     }
 

@@ -26,7 +26,7 @@ package struct ProgramEntry: Sendable {
 /// Reads the files that declare programs. It checks only their content, and nothing else on the machine.
 package enum ProgramFiles {
     package static let stackName = "holdfast.yaml"
-    package static let largestSize = 256 << 10
+    static let largestSize = 256 << 10
     private static let mostPrograms = 256
 
     /// Warns about the files among `names` that seem to declare programs, but do not end with `stackName`.

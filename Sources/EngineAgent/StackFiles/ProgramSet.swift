@@ -3,7 +3,7 @@ import HoldfastUtilities
 
 /// The programs of all files. Checks the rules that involve several of them, and creates their manifolds.
 package struct ProgramSet {
-    private let entries: [ProgramEntry]
+    package let entries: [ProgramEntry]
     private let programs: [String: ProgramDeclaration]
     /// The names that a program may need: those of all programs, and of the agent's other workers.
     private let workers: Set<String>

@@ -28,7 +28,7 @@ import Testing
                 engine,
                 settings: settings,
                 stateDirectory: nil,
-                pluginDirectory: directory,
+                plugins: PluginSource(directory: directory),
                 logger: logger
             ) { _ in [.constant(Resource<Int>("port"), 1)] }
             try await engine.ready(["job"])

@@ -71,7 +71,7 @@ import Testing
                 engine,
                 settings: settings.load(),
                 stateDirectory: nil,
-                pluginDirectory: nil,
+                plugins: nil,
                 logger: Logger(label: "test")
             ) { settings in
                 Graph {
@@ -219,7 +219,7 @@ import Testing
                 settings: load(""),
                 stateDirectory: nil,
                 linkedPlugins: [LinkedPlugin("Sum", Plugin.self)],
-                pluginDirectory: nil,
+                plugins: nil,
                 logger: Logger(label: "test")
             ) { _ in [] }
             let (summary, warnings) = try await agent.reload(load(#""Sum": {"database": 2, "port": 1}"#))

@@ -1,0 +1,33 @@
+package import DependencyEngine
+
+/// Where an agent finds the files that declare its programs and plugins.
+package struct PluginSource: Sendable {
+    /// An absolute path. Its symbolic links are followed again at each reload.
+    package let directory: String
+    /// The name of the only file, if the agent does not read the whole directory. As with a Makefile, the agent does
+    /// not check who can change this file.
+    package let file: String?
+    /// Other files that the user may have meant instead of `file`.
+    package var ignored: [String] = []
+    /// Set if the files are a stack. One invalid file then rejects all of them.
+    package var stack: (any StackRules)?
+
+    package init(directory: String, file: String? = nil) {
+        (self.directory, self.file) = (absolutePath(directory), file)
+    }
+
+    /// The path of the only file, or else of the directory.
+    package var path: String { self.file.map(self.path(of:)) ?? self.directory }
+
+    func path(of name: String) -> String { (self.directory == "/" ? "/" : self.directory + "/") + name }
+
+    /// What messages call a file.
+    func title(of name: String) -> String { self.stack == nil ? "plugin \(name)" : self.path(of: name) }
+}
+
+/// What `holdfast-agent` adds to the rules for the programs of any agent. Thread-safe.
+package protocol StackRules: Sendable {
+    /// Throws if the programs of all files are not a valid stack.
+    func check(_ programs: ProgramSet) throws
+    func manifold(for entry: ProgramEntry, in programs: ProgramSet) throws -> Manifold
+}
