@@ -20,7 +20,7 @@ struct ControllerAddress: EngineAddress {
         }
     }
 
-    func call(_ method: String, _ params: [String: String]) async throws -> (result: [UInt8], address: String?) {
+    func call(_ method: String, _ params: JSONValue) async throws -> (result: [UInt8], address: String?) {
         if let socket = self.socket { return (try await callEngine(at: socket, method, params), socket) }
         return try await withClient { client in
             let connection = try await self.connect(client)
@@ -28,7 +28,7 @@ struct ControllerAddress: EngineAddress {
                 facade: "Engine",
                 version: 1,
                 method: method,
-                params: JSONValue(params)
+                params: params
             )
             return (response.serialized, connection.address)
         }

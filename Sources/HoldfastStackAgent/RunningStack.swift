@@ -58,13 +58,18 @@ struct RunningStack: Supervised {
         return await runner.health(report, rules)
     }
 
+    /// Hides the connection to the cluster while it works, because it is not one of the user's programs.
+    func lists(_ worker: ManifoldReport) -> Bool {
+        worker.name != Resource<any ProgramLeases>.programLeases.name || worker.state != .ready
+    }
+
     func observe(_ report: EngineReport) -> Bool {
         self.progress.withLock { $0.logSlowStarts(in: report, now: .sinceBoot()) }
     }
 
     func observeStop() async {
         let runner = self.control.engine.runner
-        let running = await runner.runningWorkers.filter { !$0.isDeclaredInCode && !$0.hasDoneJob }.map(\.name)
+        let running = await runner.runningWorkers.filter(\.isRunningProgram).map(\.name)
         let awaited = await runner.endingWorkers.filter(running.contains)
         self.progress.withLock {
             $0.logStop(

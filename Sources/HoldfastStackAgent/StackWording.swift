@@ -11,6 +11,7 @@ struct StackWording: AgentWording {
     let listCommand = StackUnit.listCommand
     let logNames = Console.Names(worker: StackUnit.noun, events: StackUnit.eventNames)
     let parkedText = "stopped on request"
+    let stoppedText = "has stopped"
     let startingText = "it is being started"
 
     func name(of state: ManifoldState) -> String {
@@ -45,6 +46,12 @@ struct StackWording: AgentWording {
         case .shutdown: "the stack stops"
         case .inputRedeclared, .optionalInputsChanged, .failed, .startTooSlow, .readyTooSlow: nil
         }
+    }
+
+    func text(ofParked program: ManifoldReport) -> String {
+        let name = program.name.quotedForShell
+        guard program.label == "failed" else { return "is stopped: use 'start \(name)'" }
+        return "has failed: \(program.lastError ?? program.reason ?? "")\nfor all its output, use 'logs \(name)'"
     }
 
     func text(of error: EngineError) -> String {

@@ -19,7 +19,7 @@ extension Manifold {
     ) -> Manifold {
         Manifold(resource, site: "\(fileID):\(line)", edges: Self.edges(repeat each input), isProbed: false) { values in
             try await Self.start(program(repeat (each input).received(from: values)), as: values.manifold) {}
-        }
+        }.asProgram
     }
 
     /// Declares a manifold that runs an external program, and is ready when the probe `ready` returns without an error.
@@ -36,7 +36,7 @@ extension Manifold {
             return try await Self.start(program(repeat each received), as: values.manifold) {
                 try await ready(repeat each received)
             }
-        }
+        }.asProgram
     }
 
     /// Declares a manifold called `name` that runs an external program. Other manifolds can depend on it as a
@@ -69,6 +69,8 @@ extension Manifold {
             line: line
         )
     }
+
+    private var asProgram: Manifold { self.with(\.isProgram, true) }
 
     private static func start(
         _ program: Program,

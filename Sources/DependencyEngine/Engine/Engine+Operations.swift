@@ -84,6 +84,14 @@ extension EngineRunner {
         }
     }
 
+    /// Returns the workers that a request for these names and prefixes affects. Throws the error that the request itself
+    /// would throw.
+    package func workers(for request: OperatorRequest, names: [String]) throws(EngineError) -> [String] {
+        for name in names { _ = try self.machine.message(for: request, name: name) }
+        var seen: Set<String> = []
+        return names.flatMap { self.names(matching: $0).sorted() }.filter { seen.insert($0).inserted }
+    }
+
     /// Classifies an error. This does not run on the engine's actor, because `classify` is the user's code and may
     /// block.
     @concurrent private static func classify(

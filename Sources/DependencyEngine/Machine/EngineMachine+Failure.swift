@@ -55,7 +55,9 @@ extension EngineMachine {
     private mutating func countFailure(_ id: ManifoldID, _ failure: MachineFailure, readySince: Duration?) {
         let (message, policy) = (failure.message, self.nodes[id].policy)
         if self.isHealthy(id, readySince: readySince, now: self.now - (failure.stuckFor ?? .zero)) {
-            self.nodes[id].failures.inARow = 0
+            (self.nodes[id].failures.inARow, self.nodes[id].failures.longestShortRun) = (0, .zero)
+        } else if let run = readySince.map({ self.now - $0 }), run < Self.shortInterval {
+            self.nodes[id].failures.longestShortRun = max(self.nodes[id].failures.longestShortRun, run)
         }
         self.nodes[id].failures.inARow += 1
         self.nodes[id].failures.total += 1
@@ -90,6 +92,16 @@ extension EngineMachine {
         }
         self.backOff(id, for: delay, isFixed: failure.retryAfter != nil)
         self.report(.failed, id, error: message, retryIn: delay, isRepeated: isRepeated)
+    }
+
+    /// Whether a ready worker has not run for long enough to be trusted. A program needs a second, because it can be
+    /// ready as soon as it starts. After failures, any worker must also outlast the runs that have ended in them.
+    func isOnTrial(_ id: ManifoldID, now: Duration) -> Bool {
+        let failures = self.nodes[id].failures
+        guard let since = self.nodes[id].readySince, !self.nodes[id].isJob,
+            self.nodes[id].manifold?.isProgram == true || failures.inARow > 0
+        else { return false }
+        return now - since < .seconds(1) + failures.longestShortRun
     }
 
     /// Whether a worker has been ready for so long that earlier failures no longer count. See

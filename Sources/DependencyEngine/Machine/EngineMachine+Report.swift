@@ -14,14 +14,15 @@ extension EngineMachine {
         let order = self.idsByName.isEmpty ? self.sortedByName() : self.idsByName
         var reports: [ManifoldReport] = []
         reports.reserveCapacity(order.count)
-        for id in order
-        where self.nodes[id].manifold != nil || self.nodes[id].isNeeded || self.nodes[id].abandonedCount > 0 {
-            reports.append(self.makeReport(of: id, now: now))
-        }
+        for id in order where self.isReported(id) { reports.append(self.makeReport(of: id, now: now)) }
         return EngineReport(state: self.state, manifolds: reports)
     }
 
-    private func makeReport(of id: ManifoldID, now: Duration) -> ManifoldReport {
+    func isReported(_ id: ManifoldID) -> Bool {
+        self.nodes[id].manifold != nil || self.nodes[id].isNeeded || self.nodes[id].abandonedCount > 0
+    }
+
+    func makeReport(of id: ManifoldID, now: Duration) -> ManifoldReport {
         // Copy only the reference to the declaration. Copying the declaration itself would make reports much slower.
         let manifold = self.nodes[id].manifold
         return ManifoldReport(

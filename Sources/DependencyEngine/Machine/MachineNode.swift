@@ -179,6 +179,8 @@ struct FailureCounts: Sendable {
     var lastBounceAt: Duration?
     var lastDelay = Duration.zero
     var lastError: String?
+    /// The longest time for which a worker was ready before one of the failures in a row. Only short times count.
+    var longestShortRun = Duration.zero
 
     /// Whether `forgetLatest` would change nothing.
     var isForgotten: Bool {
@@ -191,6 +193,7 @@ struct FailureCounts: Sendable {
         self.quickBounces = 0
         self.lastError = nil
         self.lastDelay = .zero
+        self.longestShortRun = .zero
     }
 }
 

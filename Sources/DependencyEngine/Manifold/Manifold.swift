@@ -96,6 +96,8 @@ public struct Manifold: Sendable {
     /// restart the worker when only the declaration's location (`site`) has changed. Any real change shows up in
     /// `settings`, which contains the whole declaration.
     package var isFromFile = false
+    /// Whether the worker runs an external program.
+    package var isProgram = false
     /// The reason to install the manifold as parked, such as a quarantine. Nil if the manifold may start.
     package var parkReason: String?
 
@@ -180,7 +182,7 @@ public struct Manifold: Sendable {
         return self.with(\.groups, self.groups + [edge])
     }
 
-    private func with<Value>(_ path: WritableKeyPath<Manifold, Value>, _ value: Value) -> Manifold {
+    package func with<Value>(_ path: WritableKeyPath<Manifold, Value>, _ value: Value) -> Manifold {
         var copy = self
         copy[keyPath: path] = value
         return copy

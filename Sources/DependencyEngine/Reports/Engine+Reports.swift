@@ -79,7 +79,37 @@ extension EngineRunner {
         self.machine.ids.values.map(self.machine.summary).filter(\.hasInstance).sorted { $0.name < $1.name }
     }
 
+    /// Returns the report of one manifold with the values that the commands of an agent need, or nil if reports omit it.
+    package func report(of name: String) -> ManifoldReport? {
+        guard let id = self.machine.ids[name], self.machine.isReported(id) else { return nil }
+        let now = self.clock.elapsed
+        var report = self.machine.makeReport(of: id, now: now)
+        (report.label, report.stopError) = (self.machine.label(id), self.machine.nodes[id].stopError)
+        report.unchangedForMilliseconds = self.machine.history[id].lastTransition.map {
+            Int(max(now - $0, .zero).wholeMilliseconds)
+        }
+        return report
+    }
+
+    /// Whether a worker is ready, and has run for long enough that commands and health checks may rely on it.
+    package func isSteady(_ name: String) -> Bool {
+        self.machine.ids[name].map {
+            self.machine.nodes[$0].isReady && !self.machine.isOnTrial($0, now: self.clock.elapsed)
+        } ?? false
+    }
+
+    /// Why a worker that the latest change of the graph has removed did not stop cleanly.
+    package func failedRemoval(of name: String) -> String? { self.machine.failedRemovals[name] }
+
+    /// Returns `names` and the manifolds that need them, directly or indirectly, ordered by name.
+    package func withDependents(_ names: [String]) -> [String] {
+        let users = self.machine.allUsers(of: names.compactMap { self.machine.ids[$0] }) { _ in true }
+        return Set(users.keys.map { self.machine.nodes[$0].name } + names).sorted()
+    }
+
     package func why(_ name: String) throws(EngineError) -> Explanation { try self.why(name, for: .creator) }
+
+    package var state: EngineState { self.machine.state }
 
     fileprivate func why(_ given: String, for caller: Caller) throws(EngineError) -> Explanation {
         let name = self.machine.fullName(of: given, for: caller)
@@ -158,9 +188,10 @@ extension EngineRunner {
         }
     }
 
-    fileprivate nonisolated func detailedReport(within time: Duration) async -> EngineReport {
+    /// - Parameter names: the manifolds to report on, or nil for all.
+    package nonisolated func detailedReport(of names: [String]? = nil, within time: Duration) async -> EngineReport {
         let deadline = self.clock.elapsed + time
-        var (report, handles) = await self.reportAndHandles()
+        var (report, handles) = await self.reportAndHandles(of: names)
         let (answers, continuation) = AsyncStream.makeStream(of: (name: String, details: [String: String]).self)
         var missing: [String: String] = [:]
         var tasks: [Task<Void, any Error>] = []
@@ -192,18 +223,12 @@ extension EngineRunner {
         return report
     }
 
-    private func reportAndHandles() -> (EngineReport, [(String, WorkerHandle)]) {
-        var report = self.labelledReport()
-        if !self.machine.failedRemovals.isEmpty { report.failedRemovals = self.machine.failedRemovals }
-        let now = self.clock.elapsed
-        for (index, manifold) in report.manifolds.enumerated() {
-            guard let id = self.machine.ids[manifold.name] else { continue }
-            report.manifolds[index].stopError = self.machine.nodes[id].stopError
-            report.manifolds[index].unchangedForMilliseconds = self.machine.history[id].lastTransition.map {
-                Int(max(now - $0, .zero).wholeMilliseconds)
-            }
-        }
-        return (report, self.slots.compactMap(\.handle).map { ($0.log.manifold, $0) })
+    private func reportAndHandles(of names: [String]?) -> (EngineReport, [(String, WorkerHandle)]) {
+        if names == nil { self.machine.sortNames() }
+        let ids = names?.compactMap { self.machine.ids[$0] } ?? self.machine.idsByName
+        let reports = ids.compactMap { self.report(of: self.machine.nodes[$0].name) }
+        let handles = ids.compactMap { self.slots[$0].handle }.map { ($0.log.manifold, $0) }
+        return (EngineReport(state: self.machine.state, manifolds: reports), handles)
     }
 
     private static func limited(_ details: [String: String]) -> [String: String] {

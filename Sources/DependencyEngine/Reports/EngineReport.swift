@@ -6,13 +6,6 @@ public struct EngineReport: Sendable, Hashable, Codable {
     /// The states of all installed manifolds, ordered by name. Manifolds that are not installed are included if others
     /// need them.
     public var manifolds: [ManifoldReport]
-    /// See `EngineMachine.failedRemovals`. Only a detailed report has this value.
-    package var failedRemovals: [String: String]?
-
-    private enum CodingKeys: String, CodingKey {
-        case state, manifolds
-        case failedRemovals = "failed-removals"
-    }
 
     /// The report of the manifold called `name`. Nil if no manifold has this name.
     public subscript(name: String) -> ManifoldReport? {
@@ -95,6 +88,8 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
     package var unchangedForMilliseconds: Int?
     /// What went wrong when the previous worker had to stop.
     package var stopError: String?
+
+    package var hasInstance: Bool { [.starting, .started, .ready, .stopping].contains(self.state) }
 
     /// Whether the manifold is down after an error, or because a required input is not installed.
     public var isFailing: Bool {

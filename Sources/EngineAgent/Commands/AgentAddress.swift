@@ -1,6 +1,5 @@
 import ArgumentParser
 import DependencyEngine
-import FoundationEssentials
 package import Glibc
 package import HoldfastCommandLine
 import HoldfastUtilities
@@ -27,7 +26,7 @@ extension AgentAddress {
     package static var waitsForOutcomes: Bool { true }
     package static var sockets: AgentSockets { AgentSockets(program: Unit.program) }
 
-    package func call(_ method: String, _ parameters: [String: String]) async throws -> (
+    package func call(_ method: String, _ parameters: JSONValue) async throws -> (
         result: [UInt8], address: String?
     ) {
         let known = self.socket.map { (path: $0, owner: uid_t?.none) } ?? chosenSocket.withLock { $0 }
@@ -84,16 +83,15 @@ package struct LogsOption<Address: AgentAddress>: JournalUnit {
 
     package var unit: String? { self.journal.unit }
 
-    package func recentLines(_ parameters: [String: String]) async throws -> RecentLines? {
+    package func recentLines(_ parameters: JSONValue) async throws -> RecentLines? {
         guard self.unit == nil else { return nil }
         // If the systemd service does not answer, return nil, so that the command reads the journal. The journal keeps
         // the lines of a stopped service.
         let isService = self.address.socket == nil && Address.defaultsToService
-        if isService, (try? await self.address.call(AgentMethod.health.rawValue, [:])) == nil { return nil }
-        var recent = try await JSONDecoder().decode(
-            RecentLines.self,
-            from: Data(self.address.call(AgentMethod.logs.rawValue, parameters).result)
-        )
+        var recent: RecentLines
+        do { recent = try await self.address.response(to: .logs, parameters).decoded() } catch _ where isService {
+            return nil
+        }
         // Do not limit the lines to the current unit, because the service may have run in other units before.
         if isService { recent.unit = nil }
         return recent

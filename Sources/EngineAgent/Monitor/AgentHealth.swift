@@ -61,12 +61,10 @@ extension EngineRunner {
         let own = rules.essential?.flatMap { self.names(matching: $0) } ?? self.essentialByDefault(installed)
         let programs = rules.essentialPrograms.filter { !unrequested.contains($0) }
         let counted = programs.isEmpty && rules.watchesAll ? installed.map(\.name) : programs
-        // Find the programs that have been ready for less than a second. It is too early to count them as healthy: a
-        // program without a health check is ready as soon as it starts, even if it always fails a moment later.
+        // It is too early to trust these programs. One that restarts after each batch of work stays trusted.
         let justStarted = Set(
-            installed.filter { ($0.generation == 1 || $0.attempt > 1) && $0.readyForMilliseconds ?? .max < 1_000 }.map(
-                \.name
-            )
+            installed.filter { $0.state == .ready && ($0.generation == 1 || $0.attempt > 1) && !self.isSteady($0.name) }
+                .map(\.name)
         )
         // Find the workers that wait for their next start without having failed. For example, a worker that processes
         // batches ends after each batch.
@@ -125,8 +123,9 @@ extension EngineRunner {
             let explanation = try self.why(name)
             return (false, self.text(of: explanation), self.states(in: explanation))
         }
-        let text = "\(name) is \(worker.isJob ? "done" : "ready")"
-        return (!worker.isJob, text, text)
+        let isSteady = self.isSteady(name)
+        let text = "\(name) \(worker.isJob ? "is done" : isSteady ? "is ready" : "has just started")"
+        return (isSteady && !worker.isJob, text, text)
     }
 
     /// Returns the workers that determine the agent's health if the agent names none. Workers with a prefix in their

@@ -11,6 +11,10 @@ package protocol AgentWording: EngineWording {
     /// The key for the name of a worker, and other names for events, in the log lines in a pipe or a file.
     var logNames: Console.Names { get }
 
+    /// Says that a command has stopped a worker. The text continues a sentence that begins with the worker's name.
+    var stoppedText: String { get }
+    /// Says in the same way why a parked worker has not started.
+    func text(ofParked worker: ManifoldReport) -> String
     /// Describes an error for the command that has waited for it.
     func text(of error: EngineError) -> String
     /// Describes the error with which the engine has ended, for the log. Each line names one problem.
@@ -33,6 +37,8 @@ extension AgentWording {
     package var listCommand: String { "engine report" }
     package var logNames: Console.Names { Console.Names() }
 
+    package var stoppedText: String { "has stopped, and is parked" }
+    package func text(ofParked worker: ManifoldReport) -> String { "does not run: \(worker.reason ?? "")" }
     package func text(of error: EngineError) -> String { error.description }
     package func summary(of error: EngineError) -> String { error.description }
 

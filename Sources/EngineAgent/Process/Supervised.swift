@@ -19,6 +19,9 @@ package protocol Supervised: Sendable {
     /// Returns whether the program is ready, and one line for `systemctl status`.
     func status(_ report: EngineReport) async -> AgentHealth
 
+    /// Whether the command `status` shows a row for this worker.
+    func lists(_ worker: ManifoldReport) -> Bool
+
     /// Receives a report after each change of the running engine. Returns true to get further reports although nothing
     /// changes.
     func observe(_ report: EngineReport) -> Bool
@@ -46,6 +49,8 @@ extension Supervised {
 
     /// Returns immediately, so the watchdog checks only the engine's threads.
     package func respond() async {}
+
+    package func lists(_ worker: ManifoldReport) -> Bool { true }
 
     package func observe(_ report: EngineReport) -> Bool { false }
 

@@ -12,29 +12,31 @@ struct AgentRequests: Sendable {
     private static let mostLines = 5_000
     private static let mostBytes = 4 << 20
 
+    /// How long a command waits before it says what it waits for.
+    static let patience = Duration.seconds(3)
+
     private let reporter: SystemdReporter
     private let sink: LogSink
     private let reloads = SerialQueue()
     /// Ensures that only one report is created at a time. A worker answers only one request for its details at a time,
     /// so a concurrent report would lack the worker's process id.
     private let reports = SerialQueue()
-    private let latestReport = Locked<(requestedAt: Uptime, json: [UInt8])?>(nil)
-    /// The callers that wait for the end of the engine, and its result once it is known.
-    private let end = Locked<(waiters: [FirstResult<Void>], result: Result<Void, any Error>?)>(([], nil))
+    private let latestReport = Locked<(requestedAt: Uptime, report: EngineReport)?>(nil)
+    /// Nil until the engine has ended. Then it holds the reason why the shutdown was not clean, if there is one.
+    private let end: (problem: Watched<String??>, setter: Watched<String??>.Setter) = Watched.make(nil)
 
     /// When a command that follows the log has last asked for new lines.
     private let lastFollowUp = Locked<Uptime?>(nil)
 
     init(reporter: SystemdReporter, sink: LogSink) { (self.reporter, self.sink) = (reporter, sink) }
 
+    var control: EngineControl { self.reporter.agent.control }
+
     func reload() async throws -> String { try await self.reloads.run { try await self.reporter.reload().get() } }
 
     /// Answers the `stop` commands that wait for the engine to end. `problem` says why the shutdown was not clean, or
     /// is nil if it was clean.
-    func engineHasEnded(problem: String?) {
-        let result: Result<Void, any Error> = problem.map { .failure(ConfigurationError($0)) } ?? .success(())
-        for waiter in self.end.withLock({ exchange(&$0, with: ([], result)).waiters }) { waiter.complete(result) }
-    }
+    func engineHasEnded(problem: String?) { self.end.setter.set(.some(problem)) }
 
     /// Gives the commands that follow the log time to fetch its last lines. They ask five times a second.
     func waitForFollowers() async {
@@ -43,84 +45,99 @@ struct AgentRequests: Sendable {
         try? await EngineClock.real.sleep(for: .milliseconds(500))
     }
 
-    func call(_ method: String, parameters: JSONValue) async throws -> [UInt8] {
-        let (agent, encoder) = (self.reporter.agent, JSONEncoder())
+    func call(_ method: String, parameters: JSONValue, notify: @escaping Notify) async throws -> [UInt8] {
+        do { return try await self.answer(method, parameters: parameters, notify: notify) } catch {
+            throw await self.control.failure(for: error)
+        }
+    }
+
+    private func answer(_ method: String, parameters: JSONValue, notify: @escaping Notify) async throws -> [UInt8] {
+        let (name, waits) = (parameters["name"]?.string, parameters["wait"]?.bool != false)
         switch AgentMethod(rawValue: method) {
-        case nil where method == EngineMethod.report.rawValue: return try await self.report()
+        case nil where method == EngineMethod.report.rawValue: return try await self.report().encoded
         case nil:
-            self.logChange(method, parameters: parameters)
-            return try await agent.control.call(method, parameters: parameters.serialized)
-        case .stop:
-            try await self.stopAgent(waits: parameters["wait"]?.string != "no")
-            return Array("{}".utf8)
-        case .health:
-            if let name = parameters["name"]?.string {
-                return Array(try encoder.encode(await agent.control.status(of: name)))
-            }
-            let health = await agent.status(agent.control.engine.report())
-            return Array(
-                try encoder.encode(AgentStatus(healthy: health.isHealthy, text: self.reporter.text(of: health)))
-            )
-        case .reload:
-            do { return Array(try encoder.encode(EngineText(text: await self.reload(), format: "text"))) } catch {
-                throw ConfigurationError(KnownSecrets.hide(in: "nothing has changed: \(error.readableText)"))
-            }
+            self.logChange(EngineMethod(rawValue: method), of: name)
+            return try await self.control.call(method, parameters: parameters.serialized)
+        case .stop: return try await self.stopAgent(waits: waits, notify: notify).encoded
+        case .status: return try await self.status(of: name, isJSON: parameters["json"]?.bool == true).serialized
+        case .reload: return try await self.reload(waits: waits, notify: notify).encoded
+        case .change:
+            let method = EngineMethod(rawValue: parameters["method"]?.string ?? "") ?? .report
+            let names = parameters["names"]?.array?.compactMap(\.string) ?? []
+            return try await self.change(names, with: method, waits: waits, notify: notify).encoded
         case .logs:
-            let worker = parameters["name"]?.string
             let cursor = parameters["after"]?.string.flatMap { Int($0) }
             if cursor != nil { self.lastFollowUp.withLock { $0 = .sinceBoot() } }
             // Reject the name of an unknown worker. The engine method `why` throws an error for such a name, and its
             // result is not needed. Skip this check if the agent logs to the journal, because the journal can also have
             // the lines of workers that no longer exist.
-            if worker != nil, !self.sink.usesJournal {
-                _ = try await agent.control.call(EngineMethod.why.rawValue, parameters: parameters.serialized)
-            }
-            var recent = self.recentLines(of: worker, after: cursor ?? 0)
+            if let name, !self.sink.usesJournal { _ = try await self.control.engine.why(name) }
+            var recent = self.recentLines(of: name, after: cursor ?? 0)
             if self.sink.usesJournal {
                 recent.unfinished = recent.lines.take()
                 recent.unit = CurrentUnit.name.flatMap { $0.hasPrefix("user@") ? nil : $0 }
             }
-            return Array(try encoder.encode(recent))
+            return try recent.encoded
         }
     }
 
-    /// Returns the engine's report as JSON. All requests that arrive while a report is being created share the next
-    /// report.
-    private func report() async throws -> [UInt8] {
+    /// Returns the engine's detailed report. All requests that arrive while a report is being created share the next one.
+    private func report() async throws -> EngineReport {
         let arrival = Uptime.sinceBoot()
         return try await self.reports.run {
-            if let latest = self.latestReport.withLock({ $0 }), latest.requestedAt > arrival { return latest.json }
+            if let latest = self.latestReport.withLock({ $0 }), latest.requestedAt > arrival { return latest.report }
             let now = Uptime.sinceBoot()
-            let json = try await self.reporter.agent.control.call(
-                EngineMethod.report.rawValue,
-                parameters: Array("{}".utf8)
-            )
-            self.latestReport.withLock { $0 = (now, json) }
-            return json
+            let report = await self.control.engine.detailedReport(within: .seconds(1))
+            self.latestReport.withLock { $0 = (now, report) }
+            return report
         }
     }
 
-    private func logChange(_ method: String, parameters: JSONValue) {
-        guard let method = EngineMethod(rawValue: method), method.changesWorker,
-            let name = parameters["name"]?.string?.prefix(200)
-        else { return }
-        let line = self.reporter.agent.control.wording.line(
+    private func status(of name: String?, isJSON: Bool) async throws -> JSONValue {
+        let (runner, wording) = (self.control.engine.runner, isJSON ? self.control.wording : StandardWording())
+        guard let name else {
+            let report = try await self.report()
+            let health = await self.reporter.agent.status(report)
+            let status = AgentStatus(healthy: health.isHealthy, text: self.reporter.text(of: health))
+            return try wording.json(of: status, workers: report.manifolds.filter(self.reporter.agent.lists))
+        }
+        let health = try await runner.health(of: name)
+        let report = try await self.reports.run { await runner.detailedReport(of: [name], within: .seconds(1)) }
+        return try wording.json(
+            of: AgentStatus(healthy: health.isServing, text: health.text),
+            workers: report.manifolds
+        )
+    }
+
+    func apply(_ method: EngineMethod, to name: String) async throws {
+        self.logChange(method, of: name)
+        _ = try await self.control.call(method.rawValue, parameters: JSONValue(["name": name]).serialized)
+    }
+
+    private func logChange(_ method: EngineMethod?, of name: String?) {
+        guard let method, method.changesWorker, let name else { return }
+        let line = self.control.wording.line(
             for: method,
-            worker: String(name),
+            worker: String(name.prefix(200)),
             usesJournal: self.sink.usesJournal
         )
         self.reporter.logger.log(level: line.level, "\(line.text)", metadata: ["event": "worker-changed"])
     }
 
-    private func stopAgent(waits: Bool) async throws {
-        if let refusal = self.reporter.agent.reasonToKeepRunning { throw ConfigurationError(refusal) }
-        self.reporter.agent.control.engine.shutdown()
-        guard waits else { return }
-        let waiter = FirstResult<Void>()
-        self.end.withLock { end in
-            if let result = end.result { waiter.complete(result) } else { end.waiters.append(waiter) }
+    private func stopAgent(waits: Bool, notify: @escaping Notify) async throws -> ChangeOutcome {
+        if let refusal = self.reporter.agent.reasonToKeepRunning {
+            return ChangeOutcome(succeeded: false, text: refusal)
         }
-        try await waiter.value()
+        self.control.engine.shutdown()
+        let agent = self.control.wording.nouns.engine
+        guard waits else { return ChangeOutcome(succeeded: true, text: "the \(agent) is stopping") }
+        async let _: Void = {
+            try await EngineClock.real.sleep(for: Self.patience)
+            let names = await self.control.engine.runner.runningWorkers.filter(\.isRunningProgram).map(\.name)
+            if !names.isEmpty { notify("waiting for \(names.joined(separator: ", ")) to stop") }
+        }()
+        let problem = await self.end.problem.changes().first { $0 != nil }?.flatMap { $0 }
+        return ChangeOutcome(succeeded: problem == nil, text: problem ?? "the \(agent) has stopped")
     }
 
     private func recentLines(of worker: String?, after cursor: Int) -> RecentLines {

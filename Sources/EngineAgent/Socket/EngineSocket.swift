@@ -8,6 +8,9 @@ import Logging
 import NIOCore
 import NIOPosix
 
+/// Sends a line to the user of a command that waits.
+typealias Notify = @Sendable (String) -> Void
+
 /// Serves the Unix socket through which operators query and control the engine. It is not a worker, so it also works
 /// while all workers are down.
 ///
@@ -19,8 +22,8 @@ struct EngineSocket: Sendable {
     /// How long a client may take to send a request, or to read a response. Its connection is then closed.
     var timeLimit = TimeAmount.seconds(5)
     /// Returns the JSON result of a call.
-    let call: @Sendable (_ method: String, _ parameters: JSONValue) async throws -> [UInt8]
-    /// Limits the memory for responses. Idle connections do not count.
+    let call: @Sendable (_ method: String, _ parameters: JSONValue, @escaping Notify) async throws -> [UInt8]
+    /// Limits the memory for responses. Idle connections and commands that wait for a change do not count.
     let answers = ConcurrencyLimit(16)
 
     private static let longestLine = 64 * 1_024
@@ -109,12 +112,18 @@ struct EngineSocket: Sendable {
                 {
                     received.moveReaderIndex(forwardBy: 1)
                     limit.cancel()
-                    try await self.answers.run {
-                        let response = ByteBuffer(bytes: await self.response(to: line) + [10])
+                    let request = Result { try JSONValue.parse(line) }
+                    func answer() async throws {
+                        let response = ByteBuffer(bytes: await self.response(to: request, on: channel) + [10])
                         limit = beginTimeLimit()
                         // This write ignores task cancellation, so that the command `stop` still gets its response
                         // while the agent shuts down.
                         try await channel.writeAndFlush(response)
+                    }
+                    if (try? request.get())?.waits == true {
+                        try await answer()
+                    } else {
+                        try await self.answers.run(answer)
                     }
                 }
                 received.discardReadBytes()
@@ -123,10 +132,25 @@ struct EngineSocket: Sendable {
         }
     }
 
-    private func response(to line: ByteBuffer) async -> [UInt8] {
+    /// Makes a call that waits for a change. Only the end of its connection cancels it. Empty lines show the command that
+    /// the agent still responds.
+    private func wait(for method: String, _ parameters: JSONValue, on channel: any Channel) async throws -> [UInt8] {
+        @Sendable func send(_ line: [UInt8]) { channel.writeAndFlush(ByteBuffer(bytes: line + [10]), promise: nil) }
+        send([])
+        let call = Task(executorPreference: Engine.threads) {
+            async let _: Void = {
+                while (try? await EngineClock.real.sleep(for: .seconds(3))) != nil { send([]) }
+            }()
+            return try await self.call(method, parameters) { send(JSONValue(["notice": $0]).serialized) }
+        }
+        channel.closeFuture.whenComplete { _ in call.cancel() }
+        return try await call.value
+    }
+
+    private func response(to parsed: Result<JSONValue, any Error>, on channel: any Channel) async -> [UInt8] {
         var id: Int64 = 0
         do {
-            let request = try JSONValue.parse(line)
+            let request = try parsed.get()
             id = request["request-id"]?.int ?? 0
             guard request["type"]?.string == "Engine", let method = request["request"]?.string else {
                 throw EngineControl.Failure(
@@ -134,7 +158,10 @@ struct EngineSocket: Sendable {
                     message: "only the facade Engine is available here"
                 )
             }
-            let answer = try await self.call(method, request["params"] ?? [:])
+            let parameters = request["params"] ?? [:]
+            let answer =
+                try await request.waits
+                ? self.wait(for: method, parameters, on: channel) : self.call(method, parameters) { _ in }
             return JSONValue.object([
                 "request-id": .int(id), "response": try JSONValue.parse(answer, limits: Self.responseLimits),
             ]).serialized
@@ -146,6 +173,10 @@ struct EngineSocket: Sendable {
             ]).serialized
         }
     }
+}
+
+extension JSONValue {
+    fileprivate var waits: Bool { self["request"]?.string.flatMap(AgentMethod.init)?.waits == true }
 }
 
 /// Calls `serve` until the task is cancelled. After a failure, logs a warning once and tries again every second.

@@ -1,5 +1,28 @@
 package import ArgumentParser
-import HoldfastWire
+package import HoldfastWire
+
+/// Asks an agent for a change, and reports the outcome in the command's output and exit status.
+package struct OutcomeOptions<Address: EngineAddress>: ParsableArguments {
+    @Flag(help: ArgumentHelp("Do not wait for the outcome.", visibility: Address.waitsForOutcomes ? .default : .hidden))
+    var noWait = false
+
+    @OptionGroup var engine: EngineOptions<Address>
+
+    package init() {}
+
+    /// - Parameter isQuiet: whether to print nothing after a success.
+    package func request(_ method: AgentMethod, _ parameters: JSONObject = [:], isQuiet: Bool = false) async throws {
+        var parameters = parameters
+        parameters["wait"] = .bool(!self.noWait)
+        let json = try await self.engine.address.response(to: method, .object(parameters))
+        let outcome: ChangeOutcome = try json.decoded()
+        guard outcome.succeeded else {
+            try self.engine.output.printFailure(json: json.description, text: outcome.text)
+            throw ExitCode.failure
+        }
+        if !isQuiet { try self.engine.output.print(json: json.description, text: outcome.text) }
+    }
+}
 
 /// A command that starts or stops workers. They are called `engine bounce`, `engine park` and `engine resume`. An agent
 /// also offers them as `restart`, `stop` and `start`.
@@ -10,23 +33,56 @@ protocol ChangeCommand: AsyncParsableCommand {
     var options: ChangeOptions<Address> { get }
 }
 
-struct ChangeOptions<Address: EngineAddress>: ParsableArguments {
+package struct ChangeOptions<Address: EngineAddress>: ParsableArguments {
     @Argument(
-        help: ArgumentHelp("The names of the workers. A prefix stands for all workers under it.", valueName: "worker")
+        help: ArgumentHelp(
+            "The names of the \(Address.noun)s. A prefix stands for all \(Address.noun)s under it.",
+            valueName: Address.noun
+        )
     )
-    var workers: [String] = []
+    package var names: [String] = []
 
-    @OptionGroup var outcome: OutcomeOptions<Address>
+    @OptionGroup package var outcome: OutcomeOptions<Address>
+
+    package init() {}
+
+    package func requireName() throws {
+        if self.names.isEmpty { throw ValidationError("name at least one \(Address.noun)") }
+    }
+
+    /// Restarts, stops or starts the workers, and prints the outcome.
+    ///
+    /// - Parameter confirmation: what to print after each name if the command does not wait.
+    package func change(with method: EngineMethod, confirmation: String) async throws {
+        let engine = self.outcome.engine
+        guard Address.waitsForOutcomes else {
+            // A controller changes one worker in each call, so check the later names first.
+            for name in self.names.dropFirst() {
+                _ = try await engine.address.response(.why, EngineRequest(name: name))
+            }
+            for name in self.names {
+                try await engine.printResponse(method, EngineRequest(name: name)) { (_: NoFields) in
+                    "\(name) \(confirmation)"
+                }
+            }
+            return
+        }
+        let parameters: JSONObject = [
+            "method": .string(method.rawValue), "names": .array(self.names.map { .string($0) }),
+        ]
+        try await self.outcome.request(.change, parameters, isQuiet: self.outcome.noWait)
+        for name in self.names where self.outcome.noWait {
+            try engine.output.print(json: "{}", text: "\(name) \(confirmation)")
+        }
+    }
 }
 
 extension ChangeCommand {
-    package func validate() throws {
-        if self.options.workers.isEmpty { throw ValidationError("name at least one worker") }
-    }
+    package func validate() throws { try self.options.requireName() }
 
     @concurrent package func run() async throws {
         let confirmation = [.bounce: "is being bounced", .park: "is parked"][Self.method] ?? "is resumed"
-        try await self.options.outcome.change(self.options.workers, with: Self.method, confirmation: confirmation)
+        try await self.options.change(with: Self.method, confirmation: confirmation)
     }
 
     fileprivate static var abstract: String {
@@ -98,28 +154,5 @@ package struct ReloadCommand<Address: EngineAddress>: AsyncParsableCommand {
 
     package init() {}
 
-    @concurrent package func run() async throws {
-        let before = try await self.outcome.progress()
-        let summary: EngineText = try await self.outcome.engine.address.response(to: .reload)
-        let after = try await self.outcome.progress()
-        let removed = before.manifolds.filter { $0.hasInstance && after.failedRemovals[$0.name] != nil }
-        let affected =
-            removed
-            + after.manifolds.filter { worker in
-                let old = before.byName[worker.name]
-                return worker.state != "parked" && (old?.generation != worker.generation || old?.state != worker.state)
-            }
-        try await self.outcome.report(
-            self.outcome.waits ? affected.map(\.name) : [],
-            since: before,
-            mustStop: false,
-            summary: summary.text
-        )
-    }
-}
-
-extension EngineAddress {
-    func response<Response: Decodable>(to method: AgentMethod, name: String? = nil) async throws -> Response {
-        try await JSONValue.parse(self.call(method.rawValue, ["name": name].compactMapValues(\.self)).result).decoded()
-    }
+    @concurrent package func run() async throws { try await self.outcome.request(.reload) }
 }

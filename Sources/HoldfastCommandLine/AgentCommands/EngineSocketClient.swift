@@ -22,10 +22,9 @@ private let reachedSockets = Locked<Set<String>>([])
 
 /// Calls a method of an agent's engine through the Unix socket at `path`, and returns the JSON text of the result.
 ///
-/// Throws an error with a message for the user if the call fails or takes more than ten seconds. Only the request to
-/// stop all programs has no time limit. If `owner` is set, this function also throws if the agent runs as any other
-/// user.
-package func callEngine(at path: String, owner: UInt32? = nil, _ method: String, _ parameters: [String: String])
+/// Throws an error with a message for the user if the call fails, or if the agent is silent for ten seconds. If `owner`
+/// is set, this function also throws if the agent runs as any other user. Prints the agent's notices.
+package func callEngine(at path: String, owner: UInt32? = nil, _ method: String, _ parameters: JSONValue)
     async throws -> [UInt8]
 {
     let channel: NIOAsyncChannel<ByteBuffer, ByteBuffer>
@@ -40,15 +39,16 @@ package func callEngine(at path: String, owner: UInt32? = nil, _ method: String,
             "cannot connect to \(path) (\((error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)")): start the agent, or get access to the file"
         )
     }
-    // If the response takes longer than ten seconds, close the connection. This ends the loop below.
     let isTooSlow = Locked(false)
-    let timeout = channel.channel.eventLoop.scheduleTask(in: .seconds(10)) {
-        guard method != AgentMethod.stop.rawValue else { return }
-        isTooSlow.withLock { $0 = true }
-        channel.channel.close(promise: nil)
+    // Closing the connection ends the loop below.
+    func beginTimeLimit() -> Scheduled<Void> {
+        channel.channel.eventLoop.scheduleTask(in: .seconds(10)) {
+            isTooSlow.withLock { $0 = true }
+            channel.channel.close(promise: nil)
+        }
     }
-    defer { timeout.cancel() }
-    var response = ByteBuffer()
+    var (received, message, limit) = (ByteBuffer(), JSONValue.null, beginTimeLimit())
+    defer { limit.cancel() }
     do {
         try await channel.executeThenClose { inbound, outbound in
             if let owner, let socket = channel.channel as? any SocketOptionProvider {
@@ -63,15 +63,28 @@ package func callEngine(at path: String, owner: UInt32? = nil, _ method: String,
             }
             let call: JSONValue = [
                 "request-id": 1, "type": "Engine", "version": 1, "request": .string(method),
-                "params": JSONValue(parameters),
+                "params": parameters,
             ]
             var request = ByteBuffer(bytes: call.serialized)
             request.writeInteger(UInt8(ascii: "\n"))
             try await outbound.write(request)
             for try await bytes in inbound {
-                response.writeImmutableBuffer(bytes)
-                if response.readableBytesView.last == UInt8(ascii: "\n") { return }
-                guard response.readableBytes <= 16 << 20 else {
+                exchange(&limit, with: beginTimeLimit()).cancel()
+                reachedSockets.withLock { _ = $0.insert(path) }
+                received.writeImmutableBuffer(bytes)
+                if bytes.readableBytesView.last == UInt8(ascii: "\n") {
+                    for line in exchange(&received, with: ByteBuffer()).readableBytesView.split(
+                        separator: UInt8(ascii: "\n")
+                    ) {
+                        message = try JSONValue.parse(
+                            Array(line),
+                            limits: JSONLimits(maximumBytes: 17 << 20, maximumDepth: 256)
+                        )
+                        guard let notice = message["notice"]?.string else { return }
+                        Terminal.printError(notice)
+                    }
+                }
+                guard received.readableBytes <= 16 << 20 else {
                     throw CommandError("the response is larger than 16 MiB")
                 }
             }
@@ -81,8 +94,9 @@ package func callEngine(at path: String, owner: UInt32? = nil, _ method: String,
         if !isTooSlow.withLock({ $0 }) { try AgentHasStopped.check(error, at: path) }
         throw CommandError("\(path) sent no complete response: try again, and see the agent's log")
     }
-    reachedSockets.withLock { _ = $0.insert(path) }
-    let message = try JSONValue.parse(response, limits: JSONLimits(maximumBytes: 17 << 20, maximumDepth: 256))
+    if message["error-code"] == "not implemented" {
+        throw CommandError("the agent runs another release than this command: restart the agent")
+    }
     if let error = message["error"]?.string { throw CommandError(error) }
     return (message["response"] ?? [:]).serialized
 }

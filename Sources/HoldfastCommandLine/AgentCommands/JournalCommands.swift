@@ -21,7 +21,7 @@ package protocol JournalUnit: ParsableArguments, Sendable {
 
     /// Asks the running agent for its recent log lines (`AgentMethod.logs`). Returns nil if the command must read the
     /// journal without asking an agent.
-    func recentLines(_ parameters: [String: String]) async throws -> RecentLines?
+    func recentLines(_ parameters: JSONValue) async throws -> RecentLines?
 }
 
 extension JournalUnit {
@@ -29,7 +29,7 @@ extension JournalUnit {
     package static var listCommand: String { "engine report" }
     package static var eventNames: [String: String] { [:] }
 
-    package func recentLines(_ parameters: [String: String]) async throws -> RecentLines? { nil }
+    package func recentLines(_ parameters: JSONValue) async throws -> RecentLines? { nil }
 }
 
 /// The command `logs`, which shows an agent's entries in the journal. Without a journal, it shows the recent lines that
@@ -75,7 +75,7 @@ package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
 
     private func recentLines(after cursor: Int?) async throws -> RecentLines? {
         try await self.journal.selection.recentLines(
-            ["name": self.worker, "after": cursor.map { "\($0)" }].compactMapValues(\.self)
+            .members(["name": .text(self.worker), "after": .text(cursor.map { "\($0)" })])
         )
     }
 

@@ -25,21 +25,19 @@ package struct AgentStatusCommand<Address: EngineAddress>: AsyncParsableCommand 
     package init() {}
 
     @concurrent package func run() async throws {
-        let (report, _) = try await self.options.address.response(.report, EngineRequest())
-        let status: AgentStatus = try await self.options.address.response(to: .health, name: self.name)
-        let rows = try (report["manifolds"]?.array ?? []).map {
-            (json: $0, worker: try $0.decoded(as: WorkerList.Worker.self))
-        }
-        .filter { row in self.name.map { row.worker.name == $0 } ?? Address.Unit.Wording.isListed(row.worker) }
-        let json: JSONValue = [
-            "healthy": .bool(status.healthy), "text": .string(status.text), "manifolds": .array(rows.map(\.json)),
-        ]
-        let table = Self.table(rows.map(\.worker), now: Date())
-        try self.options.output.print(
-            json: Address.Unit.Wording.translate(json).description,
-            text: self.name == nil ? "\(table)\n\(status.healthy ? "healthy" : "not healthy"): \(status.text)" : table
+        let isJSON = self.options.output.format == .json
+        let json = try await self.options.address.response(
+            to: .status,
+            .members(["name": .text(self.name), "json": .bool(isJSON)])
         )
-        if !status.healthy { throw ExitCode.failure }
+        let text = isJSON ? "" : self.text(of: try json.decoded())
+        try self.options.output.print(json: json.description, text: text)
+        if json["healthy"] != true { throw ExitCode.failure }
+    }
+
+    private func text(of status: AgentStatus) -> String {
+        let table = Self.table(status.manifolds, now: Date())
+        return self.name == nil ? "\(table)\n\(status.healthy ? "healthy" : "not healthy"): \(status.text)" : table
     }
 
     private static func table(_ workers: [WorkerList.Worker], now: Date) -> String {

@@ -1,29 +1,38 @@
 /// The API methods that an agent serves on its control socket, in addition to those of `EngineMethod`. The cluster's
 /// API does not offer them.
 package enum AgentMethod: String, Sendable {
-    /// Returns an `AgentStatus`. The optional parameter `name` selects one worker.
-    case health = "Health"
-    /// Reloads the agent's configuration, and returns an `EngineText` that describes what has changed.
+    /// Returns an `AgentStatus`, or what the command `status` prints if the parameter `json` is true. The optional
+    /// parameter `name` selects one worker.
+    case status = "Status"
+    /// Applies the `EngineMethod` in the parameter `method` to all workers in `names`, or to none of them.
+    case change = "Change"
+    /// Reloads the agent's configuration.
     case reload = "Reload"
     /// Returns the recent log lines as `RecentLines`. The optional parameter `name` selects one worker. The optional
     /// parameter `after` takes the `cursor` of an earlier response, and selects only newer lines.
     case logs = "Logs"
-    /// Stops the agent and all programs that it runs. Returns when the programs have stopped, unless the parameter
-    /// `wait` is `no`.
+    /// Stops the agent and all programs that it runs.
     case stop = "Stop"
+
+    /// Whether the response is a `ChangeOutcome`, for which the agent waits unless the parameter `wait` is false.
+    /// Meanwhile, it sends objects with a `notice` for the user, and an empty line every few seconds.
+    package var waits: Bool { self == .change || self == .reload || self == .stop }
 }
 
-package struct AgentStatus: Codable, Sendable {
+package struct ChangeOutcome: Codable, Sendable {
+    package var succeeded: Bool
+    /// A line for each worker.
+    package var text: String
+
+    package init(succeeded: Bool, text: String) { (self.succeeded, self.text) = (succeeded, text) }
+}
+
+package struct AgentStatus: Decodable, Sendable {
     package let healthy: Bool
     package let text: String
+    package var manifolds: [WorkerList.Worker] = []
 
-    /// The worker that this status describes, or nil for the whole agent. The command `status` of release 1.0.0-rc.2
-    /// requires it.
-    package let name: String?
-
-    package init(healthy: Bool, text: String, name: String? = nil) {
-        (self.healthy, self.text, self.name) = (healthy, text, name)
-    }
+    package init(healthy: Bool, text: String) { (self.healthy, self.text) = (healthy, text) }
 }
 
 /// The recent log lines and program output that an agent keeps in memory. This is the response to `AgentMethod.logs`.

@@ -64,7 +64,7 @@ class Worker:
 
     def stop(self):
         run("holdfast-agent", "stop", "--no-wait", self.name)
-        wait(f"{self.name} stops", lambda: self.why().get("state") == "parked")
+        wait(f"{self.name} stops", lambda: self.why().get("state") == "stopped")
         def log(): return run("journalctl", "--output=cat", f"WORKER={self.name}")
         failures = [f"{self.name} failed", f"{self.name} did not stop cleanly"]
         wait(f"the end of {self.name} is logged", lambda: any(text in log() for text in [f"{self.name} stopped", *failures]))

@@ -29,7 +29,8 @@ private func withIdleConnections(
     _ body: (String, [any Channel]) async throws -> Void
 ) async throws {
     let path = FileManager.default.temporaryDirectory.appending(path: UUID().uuidString).path
-    let socket = EngineSocket(path: path, logger: Logger(label: "test"), timeLimit: timeLimit) { _, _ in Array("7".utf8)
+    let socket = EngineSocket(path: path, logger: Logger(label: "test"), timeLimit: timeLimit) { _, _, _ in
+        Array("7".utf8)
     }
     let server = Task { try await socket.serve() }
     defer { server.cancel() }

@@ -1,0 +1,145 @@
+import DependencyEngine
+import HoldfastUtilities
+import HoldfastWire
+
+/// Carries out the commands that start or stop workers, and waits for their outcomes.
+extension AgentRequests {
+    private var runner: EngineRunner { self.control.engine.runner }
+
+    /// Restarts, stops or starts all these workers, or none if one name is wrong.
+    func change(_ names: [String], with method: EngineMethod, waits: Bool, notify: Notify) async throws -> ChangeOutcome
+    {
+        guard let request = OperatorRequest(rawValue: method.rawValue.lowercased()) else {
+            throw ConfigurationError("the method must be Bounce, Park or Resume")
+        }
+        let workers = try await self.runner.workers(for: request, names: names)
+        if request != .park {
+            for file in self.control.plugins?.editedFiles ?? [] {
+                notify("warning: \(file) has changes that do not apply yet: run 'reload'")
+            }
+        }
+        let before = await self.runner.reports(of: self.runner.withDependents(workers))
+        for name in names { try await self.apply(method, to: name) }
+        guard waits else { return ChangeOutcome(succeeded: true, text: "") }
+        let restarted = request == .bounce ? await self.runner.stopped(among: before.filter { $0.state == .ready }) : []
+        let dependents = Set(restarted.map(\.name)).subtracting(workers).sorted()
+        return try await self.outcome(
+            of: workers + dependents,
+            since: before,
+            mustStop: request == .park,
+            notify: notify
+        )
+    }
+
+    func reload(waits: Bool, notify: Notify) async throws -> ChangeOutcome {
+        let before = Dictionary(
+            uniqueKeysWithValues: await self.control.engine.report().manifolds.map { ($0.name, $0) }
+        )
+        let summary: String
+        do { summary = try await self.reload() } catch {
+            throw ConfigurationError(KnownSecrets.hide(in: "nothing has changed: \(error.readableText)"))
+        }
+        let affected = waits ? await self.runner.changed(since: before) : []
+        let watched = await self.runner.withDependents(affected).compactMap { before[$0] }
+        var outcome = try await self.outcome(of: affected, since: watched, mustStop: false, notify: notify)
+        outcome.text = outcome.text.isEmpty ? summary : "\(summary)\n\(outcome.text)"
+        return outcome
+    }
+
+    /// Waits until it is known for each of these workers whether the change has succeeded.
+    ///
+    /// - Parameter before: the workers that the change can stop, as they were before it.
+    private func outcome(of workers: [String], since before: [ManifoldReport], mustStop: Bool, notify: Notify)
+        async throws -> ChangeOutcome
+    {
+        var (outcomes, stopped) = ([String: ChangeOutcome](), [String: ManifoldReport]())
+        var pauses = ExponentialBackoff(first: .milliseconds(1), longest: .milliseconds(50))
+        var noticeTime: Uptime? = .sinceBoot() + Self.patience
+        while true {
+            let open = workers.filter { outcomes[$0] == nil }
+            outcomes.merge(await self.runner.outcomes(of: open, mustStop: mustStop, wording: self.control.wording)) {
+                $1
+            }
+            for worker in await self.runner.stopped(among: before.filter { stopped[$0.name] == nil })
+            where worker.state != .stopping { stopped[worker.name] = worker }
+            guard let name = open.first(where: { outcomes[$0] == nil }) else { break }
+            if let time = noticeTime, time <= .sinceBoot(), let worker = await self.runner.report(of: name),
+                let reason = worker.reason
+            {
+                notify("waiting for \(name)\(worker.state == .stopping ? " to stop" : ""): \(reason)")
+                noticeTime = nil
+            }
+            try await EngineClock.real.sleep(for: pauses.next(random: 1))
+        }
+        var (failures, dependents) = ([String](), [String]())
+        for (name, worker) in stopped.sorted(by: { $0.key < $1.key }) {
+            if let error = worker.stopError {
+                failures.append("\(name) did not stop cleanly: \(error)")
+                if mustStop { outcomes[name] = nil }
+            } else if mustStop, outcomes[name] == nil {
+                dependents.append("\(name) has stopped, and waits for what it needs")
+            }
+        }
+        return ChangeOutcome(
+            succeeded: failures.isEmpty && outcomes.values.allSatisfy(\.succeeded),
+            text: (failures + dependents + workers.compactMap { outcomes[$0]?.text }).joined(separator: "\n")
+        )
+    }
+}
+
+extension EngineRunner {
+    fileprivate func reports(of names: [String]) -> [ManifoldReport] { names.compactMap(self.report(of:)) }
+
+    /// Returns the current reports of the workers that have stopped or begun to stop since these earlier reports.
+    fileprivate func stopped(among earlier: [ManifoldReport]) -> [ManifoldReport] {
+        earlier.filter(\.hasInstance).compactMap { old in
+            self.report(of: old.name).flatMap {
+                !$0.hasInstance || $0.state == .stopping || $0.generation != old.generation ? $0 : nil
+            }
+        }
+    }
+
+    /// The workers that a reload has started, is stopping, or could not remove cleanly.
+    fileprivate func changed(since before: [String: ManifoldReport]) -> [String] {
+        let changed = self.labelledReport().manifolds.filter {
+            $0.state != .parked && (before[$0.name]?.generation != $0.generation || before[$0.name]?.state != $0.state)
+        }
+        return before.filter { $1.hasInstance && self.failedRemoval(of: $0) != nil }.keys.sorted() + changed.map(\.name)
+    }
+
+    fileprivate func outcomes(of names: [String], mustStop: Bool, wording: any AgentWording) -> [String: ChangeOutcome]
+    {
+        names.reduce(into: [:]) { $0[$1] = self.outcome(of: $1, mustStop: mustStop, wording: wording) }
+    }
+
+    /// Returns whether a change to this worker has succeeded or failed, or nil while that is not known yet.
+    private func outcome(of name: String, mustStop: Bool, wording: any AgentWording) -> ChangeOutcome? {
+        func outcome(_ succeeded: Bool, _ text: String) -> ChangeOutcome {
+            ChangeOutcome(succeeded: succeeded, text: "\(name) \(text)")
+        }
+        guard let worker = self.report(of: name) else {
+            return self.failedRemoval(of: name).map { outcome(false, "was removed, but did not stop cleanly: \($0)") }
+                ?? outcome(true, "was removed")
+        }
+        if mustStop {
+            guard worker.state != .stopping else { return nil }
+            return worker.state == .parked ? outcome(true, wording.stoppedText) : outcome(false, "was started again")
+        }
+        guard self.state == .running else { return outcome(false, "does not run, because the agent is stopping") }
+        switch worker.state {
+        case .ready:
+            return self.isSteady(name)
+                ? outcome(true, self.summary(of: name)?.isJob == true ? "is done" : "is ready") : nil
+        case _ where worker.standby: return outcome(true, worker.reason ?? "")
+        case .backingOff: return worker.lastError.map { outcome(false, "has failed, and will be tried again: \($0)") }
+        case .parked: return outcome(false, wording.text(ofParked: worker))
+        case .unknown: return outcome(false, "does not run: \(worker.reason ?? "")")
+        case .waiting:
+            guard let input = worker.inputs.first(where: { $0.kind.isRequiredAtStart && !$0.available }),
+                let cause = self.outcome(of: input.name, mustStop: false, wording: wording)
+            else { return nil }
+            return outcome(cause.succeeded, "does not run yet, because \(cause.text)")
+        case .starting, .started, .stopping: return nil
+        }
+    }
+}
