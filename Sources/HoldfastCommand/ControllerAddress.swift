@@ -20,7 +20,7 @@ struct ControllerAddress: EngineAddress {
         }
     }
 
-    func call(_ method: String, _ params: JSONValue) async throws -> (result: [UInt8], address: String?) {
+    func call(_ method: String, _ params: JSONValue) async throws -> (result: JSONValue, address: String?) {
         if let socket = self.socket { return (try await callEngine(at: socket, method, params), socket) }
         return try await withClient { client in
             let connection = try await self.connect(client)
@@ -30,7 +30,7 @@ struct ControllerAddress: EngineAddress {
                 method: method,
                 params: params
             )
-            return (response.serialized, connection.address)
+            return (response, connection.address)
         }
     }
 

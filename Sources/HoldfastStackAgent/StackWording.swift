@@ -9,7 +9,7 @@ import Logging
 struct StackWording: AgentWording {
     let nouns = (worker: StackUnit.noun, engine: "stack", bounce: "restart")
     let listCommand = StackUnit.listCommand
-    let logNames = Console.Names(worker: StackUnit.noun, events: StackUnit.eventNames)
+    let logNames: Console.Names = (worker: StackUnit.noun, events: StackUnit.eventNames)
     let parkedText = "stopped on request"
     let stoppedText = "has stopped"
     let startingText = "it is being started"

@@ -47,7 +47,7 @@ public struct LogLine: Sendable {
     }
 
     /// The line as text for standard error.
-    package func text(names: Console.Names = .init()) -> String {
+    package func text(names: Console.Names = Console.standardNames) -> String {
         self.text(after: "\(self.time.logText) \(self.level.rawValue) \(self.label): ", omitting: [], names: names)
     }
 
@@ -58,7 +58,9 @@ public struct LogLine: Sendable {
 
     /// Returns `prefix`, the message and the metadata except `keys` as a single line. Line feeds in the message and the
     /// metadata are escaped.
-    private func text(after prefix: String, omitting keys: Set<String>, names: Console.Names = .init()) -> String {
+    private func text(after prefix: String, omitting keys: Set<String>, names: Console.Names = Console.standardNames)
+        -> String
+    {
         var text = prefix
         text.reserveCapacity(self.message.utf8.count + 256)
         text += self.message

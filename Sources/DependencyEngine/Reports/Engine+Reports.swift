@@ -147,13 +147,7 @@ extension EngineRunner {
     }
 
     /// Returns a report with the state that the command `status` shows for each worker.
-    package func labelledReport() -> EngineReport {
-        var report = self.report()
-        for index in report.manifolds.indices {
-            report.manifolds[index].label = self.label(of: report.manifolds[index].name)
-        }
-        return report
-    }
+    package func labelledReport() -> EngineReport { self.reportAndHandles(of: nil).0 }
 
     /// Describes the manifold that keeps `name` from being ready: the last one in the chain of required inputs that are
     /// not ready, or `name` itself. The chain ends at a manifold that is parked.

@@ -27,7 +27,7 @@ extension AgentAddress {
     package static var sockets: AgentSockets { AgentSockets(program: Unit.program) }
 
     package func call(_ method: String, _ parameters: JSONValue) async throws -> (
-        result: [UInt8], address: String?
+        result: JSONValue, address: String?
     ) {
         let known = self.socket.map { (path: $0, owner: uid_t?.none) } ?? chosenSocket.withLock { $0 }
         let socket = if let known { known } else { try await Self.findAgent() }

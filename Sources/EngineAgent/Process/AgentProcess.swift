@@ -57,7 +57,7 @@ package struct AgentProcess: Sendable {
             metadataProvider: metadataProvider
         )
         sink.separateStandardOutput()
-        sink.console.names.withLock { $0 = wording.logNames }
+        sink.console.use(wording.logNames)
         self.sink = sink
         self.logger = Logger(label: name)
         if self.logger.handler is ServiceLogHandler { programConsole.withLock { $0 = sink } }

@@ -35,7 +35,7 @@ package protocol AgentWording: EngineWording {
 
 extension AgentWording {
     package var listCommand: String { "engine report" }
-    package var logNames: Console.Names { Console.Names() }
+    package var logNames: Console.Names { Console.standardNames }
 
     package var stoppedText: String { "has stopped, and is parked" }
     package func text(ofParked worker: ManifoldReport) -> String { "does not run: \(worker.reason ?? "")" }

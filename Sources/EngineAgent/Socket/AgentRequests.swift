@@ -23,7 +23,7 @@ struct AgentRequests: Sendable {
     private let reports = SerialQueue()
     private let latestReport = Locked<(requestedAt: Uptime, report: EngineReport)?>(nil)
     /// Nil until the engine has ended. Then it holds the reason why the shutdown was not clean, if there is one.
-    private let end: (problem: Watched<String??>, setter: Watched<String??>.Setter) = Watched.make(nil)
+    private let end = Watched<String??>.make(nil)
 
     /// When a command that follows the log has last asked for new lines.
     private let lastFollowUp = Locked<Uptime?>(nil)
@@ -136,7 +136,7 @@ struct AgentRequests: Sendable {
             let names = await self.control.engine.runner.runningWorkers.filter(\.isRunningProgram).map(\.name)
             if !names.isEmpty { notify("waiting for \(names.joined(separator: ", ")) to stop") }
         }()
-        let problem = await self.end.problem.changes().first { $0 != nil }?.flatMap { $0 }
+        let problem = await self.end.watched.changes().first { $0 != nil }?.flatMap { $0 }
         return ChangeOutcome(succeeded: problem == nil, text: problem ?? "the \(agent) has stopped")
     }
 

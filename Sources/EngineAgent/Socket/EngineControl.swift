@@ -2,7 +2,7 @@ package import DependencyEngine
 import DependencyEngineTools
 import FoundationEssentials
 import HoldfastProcesses
-package import HoldfastWire
+import HoldfastWire
 
 /// Executes the `engine` commands inside the agent. Thread-safe.
 package struct EngineControl: Sendable {

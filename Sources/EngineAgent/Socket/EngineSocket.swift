@@ -29,8 +29,6 @@ struct EngineSocket: Sendable {
     private static let longestLine = 64 * 1_024
     /// The maximum number of connections that are served at the same time. Further clients wait.
     static let maximumConnections = 256
-    /// The limits for parsing the engine's responses. The default limits are too low for long reports.
-    private static let responseLimits = JSONLimits(maximumBytes: 64 << 20, maximumDepth: 256)
 
     /// Serves the socket until the task is cancelled or its file is deleted.
     func serve() async throws {
@@ -162,9 +160,7 @@ struct EngineSocket: Sendable {
             let answer =
                 try await request.waits
                 ? self.wait(for: method, parameters, on: channel) : self.call(method, parameters) { _ in }
-            return JSONValue.object([
-                "request-id": .int(id), "response": try JSONValue.parse(answer, limits: Self.responseLimits),
-            ]).serialized
+            return Array(#"{"request-id":\#(id),"response":"#.utf8) + answer + [UInt8(ascii: "}")]
         } catch {
             let error = error as? EngineControl.Failure ?? EngineControl.Failure(code: "not valid", message: "\(error)")
             return JSONValue.object([

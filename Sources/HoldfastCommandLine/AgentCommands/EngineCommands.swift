@@ -35,28 +35,22 @@ package protocol EngineAddress: ParsableArguments, Sendable {
     /// would learn the outcome.
     static var waitsForOutcomes: Bool { get }
 
-    /// Calls a method of the engine, and returns the JSON text of the result. Also returns the agent's address if the
+    /// Calls a method of the engine, and returns the result. Also returns the agent's address if the
     /// command should print that address before the result.
-    func call(_ method: String, _ parameters: JSONValue) async throws -> (result: [UInt8], address: String?)
+    func call(_ method: String, _ parameters: JSONValue) async throws -> (result: JSONValue, address: String?)
 }
 
 extension EngineAddress {
     package static var waitsForOutcomes: Bool { false }
     static var noun: String { Unit.noun }
 
-    func response(_ method: EngineMethod, _ request: EngineRequest) async throws -> (
-        JSONValue, heading: String
-    ) {
+    func response(_ method: EngineMethod, _ request: EngineRequest) async throws -> (JSONValue, heading: String) {
         let (result, address) = try await self.call(method.rawValue, JSONValue(encoding: request))
-        return (
-            try JSONValue.parse(result, limits: JSONLimits(maximumBytes: .max, maximumDepth: 256)),
-            address.map { "\($0)\n" } ?? ""
-        )
+        return (result, address.map { "\($0)\n" } ?? "")
     }
 
     package func response(to method: AgentMethod, _ parameters: JSONValue) async throws -> JSONValue {
-        let result = try await self.call(method.rawValue, parameters).result
-        return try JSONValue.parse(result, limits: JSONLimits(maximumBytes: .max, maximumDepth: 256))
+        try await self.call(method.rawValue, parameters).result
     }
 }
 

@@ -1,6 +1,6 @@
 import Glibc
 import HoldfastUtilities
-import HoldfastWire
+package import HoldfastWire
 import NIOCore
 import NIOPosix
 
@@ -20,12 +20,12 @@ package struct AgentHasStopped: Error, CustomStringConvertible {
 /// The sockets at which an agent has answered this process.
 private let reachedSockets = Locked<Set<String>>([])
 
-/// Calls a method of an agent's engine through the Unix socket at `path`, and returns the JSON text of the result.
+/// Calls a method of an agent's engine through the Unix socket at `path`, and returns the result.
 ///
 /// Throws an error with a message for the user if the call fails, or if the agent is silent for ten seconds. If `owner`
 /// is set, this function also throws if the agent runs as any other user. Prints the agent's notices.
 package func callEngine(at path: String, owner: UInt32? = nil, _ method: String, _ parameters: JSONValue)
-    async throws -> [UInt8]
+    async throws -> JSONValue
 {
     let channel: NIOAsyncChannel<ByteBuffer, ByteBuffer>
     do {
@@ -98,5 +98,5 @@ package func callEngine(at path: String, owner: UInt32? = nil, _ method: String,
         throw CommandError("the agent runs another release than this command: restart the agent")
     }
     if let error = message["error"]?.string { throw CommandError(error) }
-    return (message["response"] ?? [:]).serialized
+    return message["response"] ?? [:]
 }

@@ -36,14 +36,8 @@ package final class Console: Sendable {
     }
 
     /// What a pipe or a file calls a worker, and the events whose names differ from those in the journal.
-    package struct Names: Sendable {
-        package let worker: String
-        package let events: [String: String]
-
-        package init(worker: String = "manifold", events: [String: String] = [:]) {
-            (self.worker, self.events) = (worker, events)
-        }
-    }
+    package typealias Names = (worker: String, events: [String: String])
+    package static let standardNames: Names = ("manifold", [:])
 
     private struct Memory {
         var lastNumber = 0
@@ -71,7 +65,7 @@ package final class Console: Sendable {
     private let cursors = Locked<[StandardStream: TerminalCursor]>([:])
     private let nameWidth = Locked(Console.ownName.count)
     private let memory = Locked(Memory())
-    package let names = Locked(Names())
+    private let names = Locked(Console.standardNames)
 
     package init() {
         var (output, errors) = (stat(), stat())
@@ -87,6 +81,8 @@ package final class Console: Sendable {
     package var terminalMargin: Int? {
         self.terminals.contains(.output) ? "00:00:00  | ".count + self.nameWidth.withLock { $0 } : nil
     }
+
+    package func use(_ names: Names) { self.names.withLock { $0 = names } }
 
     package func align(_ names: [String]) {
         self.nameWidth.withLock { $0 = max($0, min(names.map(\.count).max() ?? 0, 24)) }

@@ -2,6 +2,7 @@ import FoundationEssentials
 import Glibc
 import HoldfastCommandLine
 import HoldfastTestSupport
+import HoldfastWire
 import Logging
 import NIOCore
 import NIOPosix
@@ -46,7 +47,7 @@ private func withIdleConnections(
 func idleConnections() async throws {
     try await withIdleConnections(EngineSocket.maximumConnections - 1, timeLimit: .hours(1)) { path, _ in
         let result = try await callEngine(at: path, "Report", [:])
-        #expect(result == Array("7".utf8))
+        #expect(result == 7)
     }
 }
 

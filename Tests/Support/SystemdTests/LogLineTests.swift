@@ -37,13 +37,13 @@ import Testing
             function: "",
             metadata: [:]
         )
-        #expect(line.text.utf8.count { $0 == UInt8(ascii: "\n") } == 1)
+        #expect(line.text().utf8.count { $0 == UInt8(ascii: "\n") } == 1)
     }
 
     @Test("a line for a terminal has the time and no line feeds")
     func text() {
         let expected = "1970-01-01T00:00:01.500Z warning holdfastd: raft\\nstopped attempt=3 lease-key=a/b\n"
-        #expect(self.line.text == expected)
+        #expect(self.line.text() == expected)
     }
 
     @Test(
@@ -74,6 +74,6 @@ import Testing
     func controlCharacters(message: String, expected: String) {
         var line = self.line
         (line.message, line.metadata) = (message, [:])
-        #expect(line.text.hasSuffix("holdfastd: \(expected)\n"))
+        #expect(line.text().hasSuffix("holdfastd: \(expected)\n"))
     }
 }
