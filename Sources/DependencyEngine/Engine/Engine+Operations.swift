@@ -109,6 +109,13 @@ extension EngineRunner {
         try self.machine.manifolds(called: name).compactMap { self.slots[$0].handle }
     }
 
+    /// The copies of the program with this name, ordered by their numbers. Empty for any other name.
+    package func copies(of name: String) -> [String] {
+        let members = self.machine.groupIDs[name].map { self.machine.groups[$0].members } ?? []
+        return members.compactMap { self.machine.futureManifold($0, without: []) }.filter(\.isCopy).map(\.name)
+            .sorted { ($0.utf8.count, $0) < ($1.utf8.count, $1) }
+    }
+
     /// The manifolds under `name` if that is a prefix, and otherwise `name` itself.
     package func names(matching name: String) -> [String] {
         guard self.machine.isPrefix(name) else { return [name] }

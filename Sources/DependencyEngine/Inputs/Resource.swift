@@ -194,9 +194,16 @@ extension Input {
 package struct NamedInputs: Input {
     private let inputs: [InputEdge]
 
-    package init(required: [String], after: [String]) {
-        self.inputs = (required + after).map {
-            InputEdge(name: $0, kind: after.contains($0) ? .after : .required, valueType: Self.self)
+    /// - Parameter isGroup: whether a name is that of a `ResourceGroup<Void>`, of which any one member is enough.
+    package init(required: [String], after: [String], isGroup: (String) -> Bool) {
+        self.inputs = (required + after).map { name in
+            let kind: InputKind = after.contains(name) ? .after : .required
+            return InputEdge(
+                name: name,
+                kind: kind,
+                valueType: isGroup(name) ? Void.self : Self.self,
+                isGroup: isGroup(name)
+            )
         }
     }
 

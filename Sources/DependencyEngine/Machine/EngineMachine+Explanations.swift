@@ -18,13 +18,13 @@ extension EngineMachine {
             because: []
         )
         if let parked = self.scopes.parkedPrefix(above: prefix) {
-            explanation.reason = "its prefix \(parked) is parked"
+            explanation.reason = self.wording.text(ofParkedPrefix: parked)
         } else if self.scopes[prefix]?.isParked != true {
             let ids = self.scopes.manifolds(under: prefix)
             let missing = ids.filter { !self.nodes[$0].isReady }.sorted { self.nodes[$0].name < self.nodes[$1].name }
             var seen: Set<ManifoldID> = []
             explanation.state = missing.isEmpty ? .ready : .waiting
-            explanation.reason = "\(ids.count - missing.count) of \(ids.count) workers are ready"
+            explanation.reason = "\(ids.count - missing.count) of \(ids.count) \(self.wording.nouns.worker)s are ready"
             let degraded = ids.compactMap { id in
                 self.degradation(of: id).map { "\(self.nodes[id].name): degraded: \($0)" }
             }

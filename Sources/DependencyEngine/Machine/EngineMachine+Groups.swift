@@ -1,7 +1,7 @@
 /// The members of a `ResourceGroup`, and the manifolds that need the group.
 ///
-/// Each dependent has one optional input for each member. These inputs are added and removed when members or dependents
-/// are installed or uninstalled.
+/// Each dependent has one input for each member. These inputs are added and removed when members or dependents are
+/// installed or uninstalled. They are optional, unless the dependent requires any one member, such as a copy of a program.
 struct MachineGroup: Sendable {
     let name: String
     var members: Set<ManifoldID> = []
@@ -82,7 +82,26 @@ extension EngineMachine {
         // Do not add the input if `user` already has it. This happens if the member is replaced while the worker of
         // `user` still uses the member's old output, because `leaveGroups` keeps inputs that are in use.
         guard self.input(of: user, from: member, group) == nil else { return }
-        self.addInput(MachineNode.Input(provider: member, kind: .optional, group: group, isMissed: isMissed), to: user)
+        let kind = self.nodes[user].manifold?.edges.first { $0.isGroup && $0.name == self.groups[group].name }?.kind
+        self.addInput(
+            MachineNode.Input(provider: member, kind: kind ?? .optional, group: group, isMissed: isMissed),
+            to: user
+        )
+    }
+
+    /// Whether the provider of an input is ready, or another member that can stand in for it.
+    func isSatisfied(_ input: MachineNode.Input) -> Bool {
+        if self.nodes[input.provider].isReady { return true }
+        guard input.isAlternative, let group = input.group else { return false }
+        return self.groups[group].members.contains { self.nodes[$0].isReady }
+    }
+
+    /// Whether a manifold requires a member of a group that has none.
+    func requiresEmptyGroup(_ id: ManifoldID) -> Bool {
+        self.nodes[id].manifold?.edges.contains { edge in
+            edge.isGroup && edge.kind != .optional
+                && self.groupIDs[edge.name].map { self.groups[$0].members.isEmpty } != false
+        } == true
     }
 
     /// Removes the inputs of `id` that came from a resource group, if their provider has since left that group.

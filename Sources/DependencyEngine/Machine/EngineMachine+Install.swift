@@ -57,7 +57,11 @@ extension EngineMachine {
     /// that dependency only through `Resource.after`, which is required only at the start.
     private mutating func repeatJobs(needing changed: [ManifoldID], or new: [SharedManifold]) {
         guard self.state == .running, self.instanceCount > 0 else { return }
-        let groups = Set(new.flatMap(\.groups).compactMap { self.groupIDs[$0.group] })
+        // A further copy of a program changes nothing for its dependents.
+        let groups = Set(new.filter { !$0.isCopy }.flatMap(\.groups).compactMap { self.groupIDs[$0.group] })
+        let changed = changed.filter {
+            self.nodes[$0].manifold?.isCopy != true || self.futureManifold($0, without: []) != nil
+        }
         let roots = changed + new.compactMap { self.ids[$0.name] } + groups.flatMap { self.groups[$0].dependents }
         let users = self.allUsers(of: roots) { !$0.isAfter }
         for part in Self.connectedParts(of: users) {

@@ -242,7 +242,7 @@ extension EngineMachine {
             guard let obstacle = known[input.provider] else { return input.provider }
             return obstacle
         }
-        let inputs = self.restartingInputs(of: id).filter { !self.nodes[$0.provider].isReady }
+        let inputs = self.restartingInputs(of: id).filter { !self.isSatisfied($0) }
         switch self.nodes[id].hold {
         case .backingOff, .parkedOnRequest, nil: break
         case .parkedByVerdict, .failedTooOften:

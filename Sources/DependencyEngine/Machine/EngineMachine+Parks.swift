@@ -30,7 +30,7 @@ extension EngineMachine {
     /// Explains why the manifold is parked, for example because its prefix is parked. Nil if `Engine.park` was simply
     /// called for this manifold.
     func parkReason(_ id: ManifoldID) -> String? {
-        self.scopes.parkedPrefix(above: self.nodes[id].name).map { "its prefix \($0) is parked" }
+        self.scopes.parkedPrefix(above: self.nodes[id].name).map(self.wording.text(ofParkedPrefix:))
             ?? self.parkReasons[id]
     }
 

@@ -77,7 +77,7 @@ extension EngineMachine {
     func groupName(_ input: MachineNode.Input) -> String? { input.group.map { self.groups[$0].name } }
 
     func isAvailable(_ input: MachineNode.Input) -> Bool {
-        input.kind == .deferred ? self.nodes[input.provider].isPublished : self.nodes[input.provider].isReady
+        input.kind == .deferred ? self.nodes[input.provider].isPublished : self.isSatisfied(input)
     }
 
     package func manifoldState(_ id: ManifoldID) -> ManifoldState {
@@ -177,7 +177,7 @@ extension EngineMachine {
         guard self.state == .running else {
             return self.wording.text(of: self.state)
         }
-        let missing = self.nodes[id].inputs.filter { $0.kind.isRequiredAtStart && !self.nodes[$0.provider].isReady }
+        let missing = self.nodes[id].inputs.filter(self.isMissing)
         if !missing.isEmpty {
             return "waits for " + missing.map { self.nodes[$0.provider].name }.abbreviated()
         }

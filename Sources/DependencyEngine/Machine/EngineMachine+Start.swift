@@ -15,7 +15,7 @@ extension EngineMachine {
             self.nodes[id].delayingInput = index
             return
         }
-        guard !self.repeatedJobs.isDelayed(id) else { return }
+        guard !self.repeatedJobs.isDelayed(id), !self.requiresEmptyGroup(id) else { return }
         let shouldSettle = self.mustFinishSettleWindow(id) || self.delayingInput(of: id, includingExpected: true) != nil
         if shouldSettle, !hasSettled { self.beginSettling(id) } else { self.start(id) }
     }
@@ -41,8 +41,8 @@ extension EngineMachine {
         self.delayingInput(of: id, includingExpected: false) == nil && !self.repeatedJobs.isDelayed(id)
     }
 
-    private func isMissing(_ input: MachineNode.Input) -> Bool {
-        input.kind.isRequiredAtStart && !self.nodes[input.provider].isReady
+    func isMissing(_ input: MachineNode.Input) -> Bool {
+        input.kind.isRequiredAtStart && !self.isSatisfied(input)
     }
 
     /// Whether `input` is an optional input that is likely to be ready soon. If so, the manifold `id` should delay its

@@ -20,7 +20,7 @@ extension EngineMachine {
         // that it does not wait for its turn in the `StopOrder`.
         self.setState(id, .stopping(phase, MachineNode.Stop(reason: reason, isUrgent: !self.nodes[id].isReady)))
         self.newStops.append(id)
-        self.stopStandbys(after: id)
+        self.stopDependents(lacking: id)
         self.endTenure(of: id)
     }
 
@@ -168,12 +168,22 @@ extension EngineMachine {
         }
     }
 
-    /// Called when `id` is no longer ready. Stops the dependents that need `id` only at their start (`Resource.after`)
-    /// and that are still standbys. A standby is a worker that waits, for example for a lease, before it starts its
-    /// program. It must not start the program until `id` is ready again.
-    private mutating func stopStandbys(after id: ManifoldID) {
-        for dependent in self.nodes[id].dependents where dependent.isAfter && self.nodes[dependent.manifold].isStandby {
-            self.requestStop(dependent.manifold, .inputStopped(id))
+    /// Called when `id` is no longer ready. Stops those of its dependents that have not received its output, and that
+    /// cannot continue without it:
+    ///
+    /// - The dependents that require a member of a group, if `id` was the last ready one.
+    /// - The dependents that need `id` only at their start (`Resource.after`), and that are still standbys. A standby
+    ///   waits, for example for a lease, before it starts its program. It must not start the program without `id`.
+    private mutating func stopDependents(lacking id: ManifoldID) {
+        let isMember = self.nodes[id].manifold?.groups.isEmpty == false
+        for dependent in self.nodes[id].dependents where dependent.isAfter || isMember {
+            let user = dependent.manifold
+            let input = self.nodes[user].inputs[dependent.input]
+            let isNeeded =
+                dependent.isAfter ? self.nodes[user].isStandby : input.isAlternative && !self.nodes[user].isFinishedJob
+            if isNeeded, self.isMissing(input) {
+                self.requestStop(user, self.state == .running ? .inputStopped(id) : .shutdown)
+            }
         }
     }
 
@@ -327,7 +337,7 @@ extension EngineMachine {
         // The value is gone, so its loans get no time to finish.
         self.cancelLoans(of: id)
         self.setDown(id, self.nodes[id].hold)
-        if wasReady { self.stopStandbys(after: id) }
+        if wasReady { self.stopDependents(lacking: id) }
         self.endTenure(of: id)
         for tenure in self.nodes[id].tenures { self.tenures[tenure]?.jobs.remove(id) }
         self.stopWaitingForEnd(of: id)

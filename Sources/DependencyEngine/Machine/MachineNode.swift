@@ -23,7 +23,10 @@ package struct MachineNode: Sendable {
         var generation = 0
 
         /// Whether the worker receives a `Deferred`, and so continues to run without the provider.
-        package var isHandle: Bool { self.kind == .deferred || self.kind == .after }
+        package var isHandle: Bool { self.kind == .deferred || self.kind == .after || self.isAlternative }
+
+        /// Whether any other member of the input's group can stand in for the provider.
+        var isAlternative: Bool { self.group != nil && self.kind != .optional }
 
         /// Whether the running worker uses the provider's output, and must therefore end before the provider stops.
         /// Always false for a handle, because the worker can continue without its value.

@@ -234,6 +234,9 @@ extension Manifold {
 
     package var isJob: Bool { self.form == .job }
 
+    /// Whether this is one of several copies of a program. They form a group, whose name is their prefix.
+    var isCopy: Bool { self.isFromFile && !self.groups.isEmpty }
+
     /// Describes the first option that could not work with this declaration, and the remedy. Nil if there is none.
     var optionProblem: String? {
         switch (self.form, self.readiness, self.liveness) {

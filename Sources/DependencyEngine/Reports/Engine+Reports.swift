@@ -120,7 +120,9 @@ extension EngineRunner {
 
     /// Returns the text of an explanation for operators.
     package func text(of explanation: Explanation) -> String {
-        explanation.text { self.wording.line(for: $0, label: self.label(of: $0.name) ?? $0.state.rawValue) }
+        explanation.text {
+            self.wording.line(for: $0, label: self.label(of: $0.name) ?? self.wording.name(of: $0.state))
+        }
     }
 
     /// Returns the text of an explanation with only names and states, for readers who must not see errors.
@@ -133,7 +135,7 @@ extension EngineRunner {
     /// - Parameter state: the state to show if no worker has this name, for example because it is a prefix.
     package func state(of name: String, otherwise state: ManifoldState = .unknown) -> String {
         let isDegraded = self.machine.ids[name].flatMap(self.machine.degradation) != nil
-        return "\(name): \(isDegraded ? "degraded" : self.label(of: name) ?? state.rawValue)"
+        return "\(name): \(isDegraded ? "degraded" : self.label(of: name) ?? self.wording.name(of: state))"
     }
 
     private func label(of name: String) -> String? { self.machine.ids[name].map(self.machine.label) }

@@ -18,6 +18,8 @@ package protocol EngineWording: Sendable {
     var startingText: String { get }
     /// Describes a worker that an operator has parked.
     var parkedText: String { get }
+    /// Describes a worker under a prefix that an operator has parked.
+    func text(ofParkedPrefix prefix: String) -> String
     /// Returns the line of an explanation for one worker.
     func line(for cause: Explanation, label: String) -> String
     /// Returns the log line of an event. `worker` is nil for an event of the whole engine.
@@ -32,6 +34,7 @@ extension EngineWording {
     package func text(of state: EngineState) -> String { "the engine is \(state.rawValue)" }
     package func text(of reason: StopReason, input: String?) -> String? { nil }
     package var parkedText: String { "parked on request" }
+    package func text(ofParkedPrefix prefix: String) -> String { "its prefix \(prefix) is parked" }
     package var startingText: String { "its start function runs" }
     package func line(for cause: Explanation, label: String) -> String { cause.line }
     package func line(for event: EngineEvent, of worker: WorkerSummary?) -> EventLine { .standard }
