@@ -33,6 +33,8 @@ struct StackWording: AgentWording {
         }
     }
 
+    func text(ofParkedPrefix prefix: String) -> String { self.parkedText }
+
     func text(of state: EngineState) -> String { "the stack is \(state == .idle ? "starting" : "stopping")" }
 
     func text(of reason: StopReason, input: String?) -> String? {
@@ -62,6 +64,8 @@ struct StackWording: AgentWording {
         case .failedStops:
             error.stopProblems.map { "\($0) did not stop cleanly: \($1)" }.sorted().joined(separator: "\n")
         case .ended: "the stack is stopping"
+        case .parkedPrefix:
+            "\(program) was stopped together with all other copies: start them by the name of their program"
         default: error.description
         }
     }
@@ -87,7 +91,8 @@ struct StackWording: AgentWording {
     }
 
     func line(forSavedPark worker: String, reason: String) -> String {
-        "\(worker) stays \(reason): use the command 'start \(worker.quotedForShell)'"
+        let name = worker.hasSuffix("/") ? String(worker.dropLast()) : worker
+        return "\(name) stays \(reason): use the command 'start \(name.quotedForShell)'"
     }
 
     /// Shows only the start, the failure and the stop of a program.

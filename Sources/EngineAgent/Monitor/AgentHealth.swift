@@ -59,10 +59,10 @@ extension EngineRunner {
         let ready = Set(installed.filter { $0.state == .ready }.map(\.name))
         let standby = report.addingWaiters(to: Set(installed.filter { $0.standby }.map(\.name)))
         let own = rules.essential?.flatMap { self.names(matching: $0) } ?? self.essentialByDefault(installed)
-        let programs = rules.essentialPrograms.filter { !unrequested.contains($0) }
+        let programs = rules.essentialPrograms.flatMap(self.names(matching:)).filter { !unrequested.contains($0) }
         let counted = programs.isEmpty && rules.watchesAll ? installed.map(\.name) : programs
         // It is too early to trust these programs. One that restarts after each batch of work stays trusted.
-        let justStarted = Set(
+        var justStarted = Set(
             installed.filter { $0.state == .ready && ($0.generation == 1 || $0.attempt > 1) && !self.isSteady($0.name) }
                 .map(\.name)
         )
@@ -72,11 +72,16 @@ extension EngineRunner {
             $0.state == .backingOff && !$0.isFailing && programs.isEmpty
         }.map(\.name)
         let blocked = self.survivors.map(\.worker)
-        let working = ready.union(standby).union(Set(pausing).subtracting(own)).subtracting(blocked)
+        // One working copy of a program is enough, so that a rolling restart keeps the agent in its load balancer.
+        let spare = Set(installed.compactMap(\.memberOf?.first)).map(self.copies).filter { copies in
+            copies.contains { ready.contains($0) && !justStarted.contains($0) }
+        }.flatMap(\.self)
+        justStarted.subtract(spare)
+        let working = ready.union(standby).union(spare).union(Set(pausing).subtracting(own)).subtracting(blocked)
         let (missing, recent) = (
             (own + counted).first { !working.contains($0) }, counted.first(where: justStarted.contains)
         )
-        let excused = report.addingWaiters(to: standby.union(self.parkedWorkers))
+        let excused = report.addingWaiters(to: standby.union(self.parkedWorkers)).union(spare)
         // Do not count a worker as ready while it makes the agent unhealthy.
         let unsettled = Set(blocked + counted.filter(justStarted.contains))
         let listed = installed.filter { !rules.unlisted.contains($0.name) }
@@ -114,10 +119,12 @@ extension EngineRunner {
     }
 
     /// Returns whether one worker runs here and is ready, and a text that says why. `states` is that text without
-    /// reasons and errors. A finished job does not run.
+    /// reasons and errors. A finished job does not run. A program with copies is ready while one of them is.
     ///
     /// - Throws: `EngineError.Code.unknownManifold` if no worker has this name.
     func health(of name: String) throws(EngineError) -> (isServing: Bool, text: String, states: String) {
+        let copies = self.copies(of: name)
+        if let copy = copies.first(where: self.isSteady) ?? copies.first { return try self.health(of: copy) }
         guard let worker = self.summary(of: name) else { throw .unknownManifold(name) }
         guard worker.state == .ready else {
             let explanation = try self.why(name)

@@ -103,7 +103,9 @@ extension ExternalWorkers {
         private mutating func declare(_ set: ProgramSet, with manifold: (ProgramEntry, ProgramSet) throws -> Manifold) {
             for (name, version) in self.versions where version.sharedObject == nil {
                 do {
-                    self.versions[name]?.graph = Graph(try version.programs.map { try manifold($0, set) }).ofPlugin(
+                    self.versions[name]?.graph = Graph(
+                        try version.programs.flatMap(\.workers).map { try manifold($0, set) }
+                    ).ofPlugin(
                         name
                     )
                 } catch { self.reject(name, error) }

@@ -7,7 +7,8 @@ extension AgentRequests {
     private var runner: EngineRunner { self.control.engine.runner }
 
     /// Restarts, stops or starts all these workers, or none if one name is wrong.
-    func change(_ names: [String], with method: EngineMethod, waits: Bool, notify: Notify) async throws -> ChangeOutcome
+    func change(_ names: [String], with method: EngineMethod, waits: Bool, notify: @escaping Notify) async throws
+        -> ChangeOutcome
     {
         guard let request = OperatorRequest(rawValue: method.rawValue.lowercased()) else {
             throw ConfigurationError("the method must be Bounce, Park or Resume")
@@ -19,8 +20,26 @@ extension AgentRequests {
             }
         }
         let before = await self.runner.reports(of: self.runner.withDependents(workers))
-        for name in names { try await self.apply(method, to: name) }
+        var rolling: [String] = []
+        for name in names {
+            let copies = request == .park ? [] : await self.runner.copiesToChange(of: name)
+            if request == .bounce, copies.contains(where: { $0.hasInstance && $0.state != .stopping }) {
+                rolling += copies.map(\.name).filter { !rolling.contains($0) }
+                continue
+            }
+            try await self.apply(method, to: name)
+            // Resuming a prefix leaves the copies that were parked one by one, or that are manual.
+            for copy in copies where await self.runner.summary(of: copy.name)?.state == .parked {
+                try await self.apply(.resume, to: copy.name)
+            }
+        }
+        // The copies are replaced even if the command does not wait, or is interrupted.
+        let roll = Task(executorPreference: Engine.threads) { [rolling] in
+            try await self.roll(rolling) { if waits { notify($0) } }
+        }
         guard waits else { return ChangeOutcome(succeeded: true, text: "") }
+        let rolled = try await roll.value
+        guard rolled.succeeded else { return rolled }
         let restarted = request == .bounce ? await self.runner.stopped(among: before.filter { $0.state == .ready }) : []
         let dependents = Set(restarted.map(\.name)).subtracting(workers).sorted()
         return try await self.outcome(
@@ -29,6 +48,22 @@ extension AgentRequests {
             mustStop: request == .park,
             notify: notify
         )
+    }
+
+    /// Restarts one copy after the other, and stops at the first one that does not become ready.
+    private func roll(_ copies: [String], notify: @escaping Notify) async throws -> ChangeOutcome {
+        guard !copies.isEmpty else { return ChangeOutcome(succeeded: true, text: "") }
+        return try await self.rollingRestarts.run {
+            for (index, copy) in copies.enumerated() where await self.runner.summary(of: copy) != nil {
+                try await self.apply(.bounce, to: copy)
+                var outcome = try await self.outcome(of: [copy], since: [], mustStop: false, notify: notify)
+                guard !outcome.succeeded else { continue }
+                let rest = Array(copies.dropFirst(index + 1))
+                if !rest.isEmpty { outcome.text += "\nnot restarted because of this: \(rest.abbreviated())" }
+                return outcome
+            }
+            return ChangeOutcome(succeeded: true, text: "")
+        }
     }
 
     func reload(waits: Bool, notify: Notify) async throws -> ChangeOutcome {
@@ -89,6 +124,12 @@ extension AgentRequests {
 
 extension EngineRunner {
     fileprivate func reports(of names: [String]) -> [ManifoldReport] { names.compactMap(self.report(of:)) }
+
+    /// The copies of a program. The ready ones come last, so that a restart never begins with the only one that serves.
+    fileprivate func copiesToChange(of name: String) -> [ManifoldReport] {
+        let copies = self.reports(of: self.copies(of: name))
+        return copies.filter { $0.state != .ready } + copies.filter { $0.state == .ready }
+    }
 
     /// Returns the current reports of the workers that have stopped or begun to stop since these earlier reports.
     fileprivate func stopped(among earlier: [ManifoldReport]) -> [ManifoldReport] {

@@ -18,6 +18,8 @@ struct AgentRequests: Sendable {
     private let reporter: SystemdReporter
     private let sink: LogSink
     private let reloads = SerialQueue()
+    /// Two rolling restarts at once could stop all copies of a program.
+    let rollingRestarts = SerialQueue()
     /// Ensures that only one report is created at a time. A worker answers only one request for its details at a time,
     /// so a concurrent report would lack the worker's process id.
     private let reports = SerialQueue()
@@ -102,7 +104,9 @@ struct AgentRequests: Sendable {
             return try wording.json(of: status, workers: report.manifolds.filter(self.reporter.agent.lists))
         }
         let health = try await runner.health(of: name)
-        let report = try await self.reports.run { await runner.detailedReport(of: [name], within: .seconds(1)) }
+        let report = try await self.reports.run {
+            try await runner.detailedReport(of: runner.workers(for: .bounce, names: [name]), within: .seconds(1))
+        }
         return try wording.json(
             of: AgentStatus(healthy: health.isServing, text: health.text),
             workers: report.manifolds

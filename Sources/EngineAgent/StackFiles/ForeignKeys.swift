@@ -26,7 +26,7 @@ enum ForeignKeys {
         (["image", "build", "ports", "volumes"], #"remove it, because "command" runs directly on this host"#),
         (
             ["numprocs", "replicas", "instances", "scale"],
-            "declare one program for each copy. A YAML anchor lets them share their keys"
+            #"use "copies""#
         ),
         (
             [

@@ -15,6 +15,7 @@ package struct ProgramDeclaration: AgentSettings {
     package var manual = false
     package var endsStack = false
     package var essential = false
+    var copies: Int?
     var environment: [String: String] = [:]
     var directory = "."
     var notify = false
@@ -42,7 +43,7 @@ package struct ProgramDeclaration: AgentSettings {
 
     package enum CodingKeys: String, CodingKey, CaseIterable {
         case command, needs, after, job, essential, environment, directory, notify, probe, user, lease
-        case manual, holder, value, priority, slots, grace, address, device, watchdog
+        case copies, manual, holder, value, priority, slots, grace, address, device, watchdog
         case allowNewPrivileges = "allow-new-privileges"
         case endsStack = "ends-stack"
         case handOver = "hand-over"
@@ -55,6 +56,8 @@ package struct ProgramDeclaration: AgentSettings {
         case rawOutput = "raw-output"
         case leaseDuration = "lease-duration"
     }
+
+    private static let mostCopies = 256
 
     package init() {}
 
@@ -70,7 +73,7 @@ package struct ProgramDeclaration: AgentSettings {
     /// are equal, the program needs no restart on this host.
     var behaviour: Self {
         var copy = self
-        (copy.essential, copy.manual) = (false, false)
+        (copy.essential, copy.manual, copy.copies) = (false, false, nil)
         copy.startTimeout = self.service.startTimeout
         copy.watchdog = self.watchdogLimit
         copy.needs.sort()
@@ -162,6 +165,15 @@ package struct ProgramDeclaration: AgentSettings {
             .watchdog,
             "must be at least 500ms, or 0s to turn it off"
         )
+        if let copies = self.copies {
+            try Self.require((1...Self.mostCopies).contains(copies), .copies, "must be from 1 to \(Self.mostCopies)")
+            try Self.require(self.lease == nil, .copies, #"cannot be combined with "lease": use "slots" instead"#)
+            try Self.require(
+                !self.job && !self.endsStack,
+                .copies,
+                #"is only for programs that keep running: remove it, or "job" and "ends-stack""#
+            )
+        }
         guard let lease = self.lease else {
             let unset: [(Bool, CodingKeys)] = [
                 (self.leaseDuration == nil, .leaseDuration), (self.holder == nil, .holder), (self.value == nil, .value),
@@ -221,9 +233,13 @@ package struct ProgramDeclaration: AgentSettings {
     /// Returns the manifold that runs this program.
     ///
     /// - Parameter endStack: receives the exit status of a program with `ends-stack`.
-    func manifold(_ name: String, hasCluster: Bool, endStack: @escaping @Sendable (Int32) -> Void) -> Manifold {
+    func manifold(
+        _ name: String,
+        needs inputs: NamedInputs,
+        hasCluster: Bool,
+        endStack: @escaping @Sendable (Int32) -> Void
+    ) -> Manifold {
         let leases: [Resource<any ProgramLeases>] = self.lease != nil && hasCluster ? [.programLeases] : []
-        let inputs = NamedInputs(required: self.needs, after: self.after)
         var manifold = Manifold.process(name, needs: inputs, .all(of: leases), Setting(self.behaviour)) {
             _,
             leases,

@@ -10,6 +10,22 @@ package struct ProgramEntry: Sendable {
     var lines: [SettingKey: Int] = [:]
     /// Warnings about the way in which the program is written.
     var warnings: [String] = []
+    /// The number of the copy that this value stands for. Nil for the program as a whole.
+    var copy: Int?
+
+    /// The name of the manifold, such as `web`, or `web/2` for a copy.
+    var workerName: String { self.name + (self.copy.map { "/\($0)" } ?? "") }
+
+    /// An entry for each manifold of the program.
+    var workers: [ProgramEntry] {
+        guard let count = self.declaration.copies else { return [self] }
+        return (1...count).map { number in
+            var entry = self
+            entry.copy = number
+            entry.declaration.environment["HOLDFAST_COPY"] = "\(number)"
+            return entry
+        }
+    }
 
     /// Returns `FILE:LINE` for a key of this program. If the file lacks the key, uses the line of the nearest key that
     /// encloses it.

@@ -68,9 +68,32 @@ package struct ProgramSet {
         throws(ConfigurationError) -> Manifold
     {
         try self.check(self.entries.first { $0.name == entry.name && $0.path == entry.path } ?? entry)
-        var manifold = entry.declaration.manifold(entry.name, hasCluster: self.hasCluster, endStack: onExit)
+        let required = self.requiredInputs(of: entry.declaration)
+        let inputs = NamedInputs(required: required, after: entry.declaration.after.filter { !required.contains($0) }) {
+            self.programs[$0]?.copies != nil
+        }
+        var manifold = entry.declaration.manifold(
+            entry.workerName,
+            needs: inputs,
+            hasCluster: self.hasCluster,
+            endStack: onExit
+        )
+        if entry.copy != nil { manifold = manifold.joining(ResourceGroup<Void>(entry.name)) }
         (manifold.site, manifold.isFromFile) = (entry.site(), true)
         return manifold
+    }
+
+    /// Returns a program's `needs`, and those of the programs with copies among them. The engine passes a lease on only
+    /// through an input that has one provider, so a lease that covers the copies would otherwise not cover this program.
+    private func requiredInputs(of program: ProgramDeclaration) -> [String] {
+        var (names, index) = (program.needs, 0)
+        while index < names.count {
+            if let input = self.programs[names[index]], input.copies != nil {
+                names += input.needs.filter { !names.contains($0) }
+            }
+            index += 1
+        }
+        return names
     }
 
     private func check(_ entry: ProgramEntry) throws(ConfigurationError) {

@@ -28,8 +28,9 @@ for key, rule in keys.items():
     if "minimum" in rule: values += [rule["minimum"] - 1, rule["minimum"], rule["maximum"], rule["maximum"] + 1]
     if "boolean" in rule.get("type", []): values += [True, "perhaps"]
     if rule.get("$ref", "").endswith("duration"): values += ["2s", "2500ms", "0m4.5s", 5, "5", "5 seconds"]
-    for value in values: check(json.dumps({"a": {"command": "x", "lease": "a", "priority": 1, key: value}}))
+    for value in values: check(json.dumps({"a": {"command": "x", **({} if key == "copies" else {"lease": "a", "priority": 1}), key: value}}))
 for key in keys: check(json.dumps({"a": "x", key: "x"}))
 for program in [True, 1, "true", {"command": "x", "lease": None, "holder": None}, {"command": "x", "lease": None, "holder": "a"},
+                {"command": "x", "copies": 2, "lease": "a"}, {"command": "x", "copies": 2, "job": True},
                 {"command": "x", "lease": False}, {"command": "x", "probe": False}, {"command": "x", "environment": {"A": None}}]:
     check(json.dumps({"a": program, "lease": {"command": "x"}}))

@@ -60,7 +60,8 @@ import Testing
             ("# ours\nb:\u{A0}y", "no-break space"), ("a:\n  lease: l\u{200B}\n  command: x", "U+200B"),
             ("a: x\n\u{FEFF}b: y", "U+FEFF"), ("a:\n  command:\u{A0} x\n  job: true", "no-break space"),
             ("a:\n  environment:\n    lease: l\n  command: x", "on every host"),
-            ("a:\n  numprocs: 2", "each copy"), ("a:\n  stdout_logfile: f", "'logs'"),
+            ("a:\n  numprocs: 2", #""copies""#), ("a:\n  copies: 2\n  lease: l\n  command: x", #""slots""#),
+            ("a:\n  copies: 257\n  command: x", "from 1 to 256"), ("a:\n  stdout_logfile: f", "'logs'"),
             ("a:\n  is_daemon: true", "foreground"), ("a:\n  override: replace", "only once"),
         ]
     )

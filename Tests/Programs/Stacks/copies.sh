@@ -1,0 +1,45 @@
+# Copies are restarted in turn, and keep their dependents running. A crash loop is never approved.
+stack /shop <<'END'
+web:
+  command: test ! -e broken && exec busybox httpd -f -p 127.0.0.1:800$HOLDFAST_COPY
+  probe: http://127.0.0.1:800${HOLDFAST_COPY}/holdfast.yaml
+  copies: 2
+front: {command: sleep 999, needs: web, probe: 'tcp://127.0.0.1:8001'}
+loop: {command: sleep 1.5; exit 1, manual: true}
+lost: {command: sleep 999, probe: 'http://127.0.0.1:8001/nothing', start-timeout: 500ms, manual: true}
+END
+http_proxy=http://127.0.0.1:9 holdfast-agent --listen 8081 >log 2>&1 &
+await holdfast-agent status
+fails 1 holdfast-agent start lost 2>error
+grep 'HTTP status 404' error
+holdfast-agent stop lost
+
+# Records the status of the page $1 until the file `finished` exists.
+poll() { rm -f finished; until [ -e finished ]; do curl -s -o /dev/null -w '%{http_code}\n' 127.0.0.1:8081/$1; sleep 0.05; done >answers & }
+poll health
+holdfast-agent restart web >output
+touch finished; wait $!
+[ "$(sort -u answers)" = 200 ]
+[ "$(xargs <output)" = 'web/1 is ready web/2 is ready' ]
+[ "$(grep -oE 'web/. (stopped|is ready)' log | tail -n 4 | xargs)" = 'web/1 stopped web/1 is ready web/2 stopped web/2 is ready' ]
+
+sed -i 's/copies: 2/copies: 3/' holdfast.yaml
+holdfast-agent reload | grep -x 'added web/3'
+touch broken
+fails 1 holdfast-agent restart web 2>error
+grep 'not restarted.*web/2, web/3' error
+holdfast-agent status web
+started web/2 2; started web/3 1; started front 1
+rm broken
+holdfast-agent stop web | grep 'front has stopped'
+fails 1 holdfast-agent start web/1
+holdfast-agent start web
+holdfast-agent logs web/2 front >output
+grep 'web/2 is ready' output; grep 'front is ready' output; fails 1 grep 'web/3 is ready' output
+
+holdfast-agent start loop
+await 'grep "loop failed" log'
+poll health/loop
+await '[ $(grep -c "loop failed" log) = 2 ]'
+touch finished; wait $!
+[ "$(sort -u answers)" = 503 ]
