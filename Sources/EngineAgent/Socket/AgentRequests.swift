@@ -55,6 +55,7 @@ struct AgentRequests: Sendable {
 
     private func answer(_ method: String, parameters: JSONValue, notify: @escaping Notify) async throws -> [UInt8] {
         let (name, waits) = (parameters["name"]?.string, parameters["wait"]?.bool != false)
+        let names = parameters["names"]?.array?.compactMap(\.string) ?? []
         switch AgentMethod(rawValue: method) {
         case nil where method == EngineMethod.report.rawValue: return try await self.report().encoded
         case nil:
@@ -65,7 +66,6 @@ struct AgentRequests: Sendable {
         case .reload: return try await self.reload(waits: waits, notify: notify).encoded
         case .change:
             let method = EngineMethod(rawValue: parameters["method"]?.string ?? "") ?? .report
-            let names = parameters["names"]?.array?.compactMap(\.string) ?? []
             return try await self.change(names, with: method, waits: waits, notify: notify).encoded
         case .logs:
             let cursor = parameters["after"]?.string.flatMap { Int($0) }
@@ -73,8 +73,8 @@ struct AgentRequests: Sendable {
             // Reject the name of an unknown worker. The engine method `why` throws an error for such a name, and its
             // result is not needed. Skip this check if the agent logs to the journal, because the journal can also have
             // the lines of workers that no longer exist.
-            if let name, !self.sink.usesJournal { _ = try await self.control.engine.why(name) }
-            var recent = self.recentLines(of: name, after: cursor ?? 0)
+            for name in names where !self.sink.usesJournal { _ = try await self.control.engine.why(name) }
+            var recent = self.recentLines(of: names, after: cursor ?? 0)
             if self.sink.usesJournal {
                 recent.unfinished = recent.lines.take()
                 recent.unit = CurrentUnit.name.flatMap { $0.hasPrefix("user@") ? nil : $0 }
@@ -144,8 +144,8 @@ struct AgentRequests: Sendable {
         return ChangeOutcome(succeeded: problem == nil, text: problem ?? "the \(agent) has stopped")
     }
 
-    private func recentLines(of worker: String?, after cursor: Int) -> RecentLines {
-        let batches = self.sink.console.recent(of: worker, after: cursor, onlyUnfinished: self.sink.usesJournal)
+    private func recentLines(of workers: [String], after cursor: Int) -> RecentLines {
+        let batches = self.sink.console.recent(of: workers, after: cursor, onlyUnfinished: self.sink.usesJournal)
         var (lines, size) = ([RecentLines.Line](), 0)
         for batch in batches.reversed() where lines.count < Self.mostLines && size < Self.mostBytes {
             size += batch.bytes.count

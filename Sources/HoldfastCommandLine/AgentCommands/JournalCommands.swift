@@ -45,8 +45,8 @@ package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
         )
     }
 
-    @Argument(help: ArgumentHelp("Show only the lines of this \(Unit.noun).", valueName: Unit.noun))
-    var worker: String?
+    @Argument(help: ArgumentHelp("Show only the lines of these \(Unit.noun)s.", valueName: Unit.noun))
+    var workers: [String] = []
 
     @OptionGroup var journal: JournalOptions<Unit>
 
@@ -61,7 +61,7 @@ package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
         // the agent. Ignore errors, because the agent can end while this command follows the journal.
         async let _: Void? = self.journal.follow ? try? self.print(recent) : nil
         try await self.journal.printEntries(
-            of: self.worker,
+            of: self.workers,
             in: recent?.unit,
             includingOutput: true,
             mayBeEmpty: recent?.unfinished?.isEmpty == false
@@ -75,7 +75,7 @@ package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
 
     private func recentLines(after cursor: Int?) async throws -> RecentLines? {
         try await self.journal.selection.recentLines(
-            .members(["name": .text(self.worker), "after": .text(cursor.map { "\($0)" })])
+            .members(["names": .array(self.workers.map { .string($0) }), "after": .text(cursor.map { "\($0)" })])
         )
     }
 
@@ -118,7 +118,7 @@ package struct EngineHistory<Unit: JournalUnit>: AsyncParsableCommand {
     @OptionGroup var journal: JournalOptions<Unit>
 
     @concurrent package func run() async throws {
-        try await self.journal.printEntries(of: self.worker, includingOutput: false) { entry in
+        try await self.journal.printEntries(of: [self.worker], includingOutput: false) { entry in
             guard entry["EVENT"] != nil else { return nil }
             guard let generation = entry["GENERATION"], let attempt = entry["ATTEMPT"] else { return entry.message }
             return "generation \(generation), attempt \(attempt): \(entry.message)"
@@ -149,7 +149,7 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
 
     /// Prints the selected journal entries. `text` formats an entry, or returns nil to skip it.
     func printEntries(
-        of worker: String?,
+        of workers: [String],
         in runningUnit: String? = nil,
         includingOutput: Bool,
         mayBeEmpty: Bool = false,
@@ -160,21 +160,28 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
         let unit =
             runningUnit
             ?? self.selection.unit.map { $0.hasSuffix(".service") || $0.hasSuffix(".scope") ? $0 : "\($0).service" }
-        var matches: [[String: String]] = []
-        for agentField in includingOutput ? ["SYSLOG_IDENTIFIER", "AGENT"] : ["SYSLOG_IDENTIFIER"] {
-            for unitField in ["_SYSTEMD_UNIT", "_SYSTEMD_USER_UNIT"] {
-                matches.append([agentField: Unit.program, "WORKER": worker, unitField: unit].compactMapValues(\.self))
+        func alternatives(for workers: [String]) -> [[String: String]] {
+            var matches: [[String: String]] = []
+            for agentField in includingOutput ? ["SYSLOG_IDENTIFIER", "AGENT"] : ["SYSLOG_IDENTIFIER"] {
+                for unitField in ["_SYSTEMD_UNIT", "_SYSTEMD_USER_UNIT"] {
+                    let match = [agentField: Unit.program, unitField: unit].compactMapValues(\.self)
+                    matches += workers.isEmpty ? [match] : workers.map { match.merging(["WORKER": $0]) { $1 } }
+                }
             }
+            return matches
         }
-        // `worker` may be a prefix of names such as `NAME/a`, but the journal can match only whole values. So if no
-        // entry has exactly this worker name, read the entries of all workers, and filter them here.
-        var mayHaveLines = try await !JournalQuery(matching: matches).last(1).isEmpty
-        if !mayHaveLines, let worker {
-            mayHaveLines = try await JournalQuery.hasValue(of: "WORKER", beginningWith: "\(worker)/")
-            if mayHaveLines || self.follow { for index in matches.indices { matches[index]["WORKER"] = nil } }
+        // A name may be a prefix of names such as `NAME/a`, but the journal can match only whole values. In that case,
+        // read the entries of all workers, and filter them here. A name without entries may still become a prefix.
+        var (mayHaveLines, mustFilter) = (workers.isEmpty, false)
+        for worker in workers {
+            let isPrefix = try await JournalQuery.hasValue(of: "WORKER", beginningWith: "\(worker)/")
+            let isKnown = try await !JournalQuery(matching: alternatives(for: [worker])).last(1).isEmpty
+            mayHaveLines = mayHaveLines || isPrefix || isKnown
+            mustFilter = mustFilter || isPrefix || !isKnown && self.follow
         }
+        var matches = alternatives(for: mustFilter ? [] : workers)
         let isSelected = { @Sendable (entry: JournalEntry) in
-            worker.map { "\(entry["WORKER"] ?? "")/".hasPrefix("\($0)/") } ?? true
+            workers.isEmpty || workers.contains { "\(entry["WORKER"] ?? "")/".hasPrefix("\($0)/") }
         }
         if mayHaveLines, !mayBeEmpty {
             mayHaveLines = try await !self.query(matches).last(1, where: isSelected).isEmpty
@@ -191,7 +198,7 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
         let managers: [[String: String?]] = [
             ["_PID": "1", "UNIT": unit], ["_SYSTEMD_USER_UNIT": "init.scope", "USER_UNIT": unit],
         ]
-        if worker == nil {
+        if workers.isEmpty {
             matches += managers.map { $0.compactMapValues(\.self) }
             // Include all other lines of the unit, because programs that use syslog(3) write to the journal directly,
             // and not through the agent.

@@ -194,10 +194,13 @@ package final class Console: Sendable {
     }
 
     /// Returns the stored lines whose sequence number is greater than `number`, oldest first. Selects the lines of
-    /// `worker` and its nested workers, or all lines if `worker` is nil.
-    package func recent(of worker: String?, after number: Int, onlyUnfinished: Bool = false) -> [Batch] {
+    /// `workers` and their nested workers, or all lines if `workers` is empty.
+    package func recent(of workers: [String], after number: Int, onlyUnfinished: Bool = false) -> [Batch] {
         self.memory.withLock { (onlyUnfinished ? [] : $0.recent.values.flatMap(\.batches)) + $0.unfinished.values }
-            .filter { $0.number > number && (worker == nil || "\($0.worker ?? "")/".hasPrefix("\(worker ?? "")/")) }
+            .filter { batch in
+                batch.number > number
+                    && (workers.isEmpty || workers.contains { "\(batch.worker ?? "")/".hasPrefix("\($0)/") })
+            }
             .sorted { $0.number < $1.number }
     }
 }

@@ -8,7 +8,7 @@ package enum AgentMethod: String, Sendable {
     case change = "Change"
     /// Reloads the agent's configuration.
     case reload = "Reload"
-    /// Returns the recent log lines as `RecentLines`. The optional parameter `name` selects one worker. The optional
+    /// Returns the recent log lines as `RecentLines`. The optional parameter `names` selects workers. The optional
     /// parameter `after` takes the `cursor` of an earlier response, and selects only newer lines.
     case logs = "Logs"
     /// Stops the agent and all programs that it runs.
