@@ -210,6 +210,7 @@ test-cluster: build-tests
 test-processes: build-tests
 	$(SWIFT_BUILD) --product generate-manual
 	/usr/bin/python3 Tests/Programs/Stacks/schema.py .build/debug/holdfast-agent
+	/usr/bin/python3 Tests/Programs/Stacks/env_files.py .build/debug/holdfast-agent
 	@Tests/Programs/Stacks/install-launchers
 	/usr/bin/python3 -B Tests/Programs/Stacks/spellings.py .build/debug
 	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --procedures

@@ -37,8 +37,20 @@ private func interpreterProblem(ofFile path: String) -> String? {
 
 /// Whether a program could run as the user with this name or number. A number needs no entry in passwd(5). True also if
 /// the system cannot tell.
-package func isKnownUser(_ name: String) -> Bool {
-    var (entry, buffer) = (passwd(), [CChar](repeating: 0, count: 16 << 10))
-    var result: UnsafeMutablePointer<passwd>?
-    return uid_t(name) != nil || getpwnam_r(name, &entry, &buffer, buffer.count, &result) != 0 || result != nil
+package func isKnownUser(_ name: String) -> Bool { uid_t(name) != nil || !variables(ofUser: name).isEmpty }
+
+/// The variables that a program gets from the entry of its user in passwd(5). Empty if there is no such entry.
+package func variables(ofUser name: String) -> [String: String] {
+    withUnsafeTemporaryAllocation(of: CChar.self, capacity: 16 << 10) { buffer in
+        var (entry, result) = (passwd(), UnsafeMutablePointer<passwd>?.none)
+        guard let storage = buffer.baseAddress else { return [:] }
+        getpwnam_r(name, &entry, storage, buffer.count, &result)
+        if result == nil, let number = uid_t(name) { getpwuid_r(number, &entry, storage, buffer.count, &result) }
+        guard result != nil else { return [:] }
+        let user = String(cString: entry.pw_name)
+        return [
+            "USER": user, "LOGNAME": user, "HOME": String(cString: entry.pw_dir),
+            "SHELL": String(cString: entry.pw_shell),
+        ]
+    }
 }

@@ -92,6 +92,20 @@ extension EngineRunner {
         return names.flatMap { self.names(matching: $0).sorted() }.filter { seen.insert($0).inserted }
     }
 
+    /// Returns the workers that start again after a request: the named ones, and those that cannot run without them.
+    package func workers(startedBy request: OperatorRequest, names: [String]) throws(EngineError) -> Set<String> {
+        let nodes = self.machine.nodes
+        var named: [ManifoldID] = []
+        for name in names { named += try self.machine.manifolds(called: name) }
+        if request != .bounce {
+            named.removeAll { nodes[$0].isRunning && !(nodes[$0].isManualJob && nodes[$0].isReady) }
+        }
+        let users = self.machine.allUsers(of: named) {
+            !nodes[$0.manifold].isFinishedJob && !nodes[$0.manifold].inputs[$0.input].isHandle
+        }
+        return Set(users.keys.map { nodes[$0].name })
+    }
+
     /// Classifies an error. This does not run on the engine's actor, because `classify` is the user's code and may
     /// block.
     @concurrent private static func classify(

@@ -83,6 +83,14 @@ package struct ExternalWorkers: Sendable {
         }
     }
 
+    /// Reads the variables of the programs among these workers again. Blocks. Returns the function that makes their next
+    /// starts use the new values.
+    func rereadVariables(of workers: Set<String>) throws -> @Sendable () -> Void {
+        let affected = self.programs.filter { $0.variables.keys.contains(where: workers.contains) }.flatMap(\.workers)
+        let updates = try affected.filter { workers.contains($0.workerName) }.map { try $0.rereadVariables() }
+        return { for update in updates { update() } }
+    }
+
     /// Reads all files, and decodes the settings of the shared objects. If a changed file is rejected, its previous
     /// version stays.
     ///
@@ -124,6 +132,7 @@ package struct ExternalWorkers: Sendable {
 
     private func readFiles(into contents: inout Contents) throws {
         let (directory, names) = try self.list()
+        let variables = Dictionary(self.programs.flatMap(\.variables)) { first, _ in first }
         for name in names {
             do {
                 if let loader = self.loader, name.hasSuffix(".so") {
@@ -138,8 +147,12 @@ package struct ExternalWorkers: Sendable {
                 let outline = ProgramFiles.outline(file.bytes)
                 contents.programNames += outline.map(\.name)
                 contents.declaredEssential += outline.filter(\.isEssential).map(\.name)
-                let programs = try ProgramFiles.read(file.bytes, path: file.path, directory: self.source.directory)
-                contents.warnings += ProgramFiles.likelyMistakes(in: programs)
+                var programs = try ProgramFiles.read(file.bytes, path: file.path, directory: self.source.directory)
+                for index in programs.indices { try programs[index].loadVariables(after: variables) }
+                // Programs often share a file of variables, and so its warnings.
+                for warning in ProgramFiles.likelyMistakes(in: programs) where !contents.warnings.contains(warning) {
+                    contents.warnings.append(warning)
+                }
                 contents.versions[name] = Version(checksum: file.checksum, programs: programs)
             } catch { contents.reject(name, error) }
         }

@@ -14,6 +14,8 @@ extension AgentRequests {
             throw ConfigurationError("the method must be Bounce, Park or Resume")
         }
         let workers = try await self.runner.workers(for: request, names: names)
+        // This only checks the files. Each program reads them again just before its restart.
+        _ = try await self.control.rereadVariables(for: request, names: names)
         if request != .park {
             for file in self.control.plugins?.editedFiles ?? [] {
                 notify("warning: \(file) has changes that do not apply yet: run 'reload'")

@@ -2,6 +2,7 @@ package import DependencyEngine
 import DependencyEngineTools
 import FoundationEssentials
 import HoldfastProcesses
+import HoldfastUtilities
 import HoldfastWire
 
 /// Executes the `engine` commands inside the agent. Thread-safe.
@@ -146,6 +147,7 @@ package struct EngineControl: Sendable {
                 if self.bounceStartsParkedWorker { return try await self.execute(.resume, request) }
                 throw Failure.notValid("\(why.name) is parked (\(why.reason)): use the command 'engine resume'")
             }
+            try await self.rereadVariables(for: .bounce, names: [name])()
             try await self.engine.bounce(name)
         case .signal:
             guard let number = signalNumber(named: request.signal?.uppercased() ?? "") else {
@@ -161,12 +163,24 @@ package struct EngineControl: Sendable {
             try await self.engine.park(name)
             guard try await self.save(.park, name) else { throw Failure.notSaved }
         case .resume:
+            try await self.rereadVariables(for: .resume, names: [name])()
             // Save the change before resuming the worker, because the worker may crash the process as soon as it runs.
             let isSaved = try await self.save(.resume, name)
             try await self.engine.resume(name)
             guard isSaved else { throw Failure.notSaved }
         }
         return Array("{}".utf8)
+    }
+
+    /// Reads the variables of the programs that a request would start. Returns the function that applies them.
+    func rereadVariables(for request: OperatorRequest, names: [String]) async throws -> @Sendable () -> Void {
+        guard let plugins = self.plugins, request != .park else { return {} }
+        let workers = try await self.engine.runner.workers(startedBy: request, names: names)
+        do {
+            return try await Task(executorPreference: Engine.threads) { try plugins.rereadVariables(of: workers) }.value
+        } catch {
+            throw Failure.notValid("nothing has changed: \(error.readableText)")
+        }
     }
 
     /// Saves that an operator has parked or resumed a worker, so that this still applies after the agent restarts.

@@ -12,7 +12,7 @@ enum ForeignKeys {
             #"use "command", which includes the arguments"#
         ),
         (["env"], #"use "environment""#),
-        (["env_file"], #"write the variables into "environment""#),
+        (["env_file", "dotenv", "envfile"], #"use "env-file""#),
         (["cwd", "dir", "workdir", "working_dir", "working-dir"], #"use "directory""#),
         (["healthcheck", "readiness_probe"], #"use "probe" with a command"#),
         (["liveness_probe"], #"use "probe" and "watchdog""#),

@@ -17,6 +17,7 @@ package struct ProgramDeclaration: AgentSettings {
     package var essential = false
     var copies: Int?
     var environment: [String: String] = [:]
+    var envFiles = PathList()
     var directory = "."
     var notify = false
     var probe = CommandSetting.words([])
@@ -46,6 +47,7 @@ package struct ProgramDeclaration: AgentSettings {
         case copies, manual, holder, value, priority, slots, grace, address, device, watchdog
         case allowNewPrivileges = "allow-new-privileges"
         case endsStack = "ends-stack"
+        case envFiles = "env-file"
         case handOver = "hand-over"
         case probeInterval = "probe-interval"
         case startTimeout = "start-timeout"
@@ -74,6 +76,8 @@ package struct ProgramDeclaration: AgentSettings {
     var behaviour: Self {
         var copy = self
         (copy.essential, copy.manual, copy.copies) = (false, false, nil)
+        // A reload compares the values of the variables instead; see `ProgramVariables`.
+        (copy.environment, copy.envFiles) = ([:], PathList())
         copy.startTimeout = self.service.startTimeout
         copy.watchdog = self.watchdogLimit
         copy.needs.sort()
@@ -196,13 +200,13 @@ package struct ProgramDeclaration: AgentSettings {
         if !condition { throw SettingsError(key: [key.rawValue], description: "\"\(key.rawValue)\" \(problem())") }
     }
 
-    private func program(_ command: CommandSetting) -> Program {
+    private func program(_ command: CommandSetting, with variables: [String: String]) -> Program {
         var program =
             switch command {
             case .line(let line): Program(shell: line)
             case .words(let words): Program(words[0], Array(words.dropFirst()))
             }
-        (program.environment, program.directory, program.user) = (self.environment, self.directory, self.user)
+        (program.environment, program.directory, program.user) = (variables, self.directory, self.user)
         program.stopSignal = .init(number: self.service.stopSignal ?? SIGTERM)
         program.signalTo = .init(scope: self.service.signalTo ?? .server)
         (program.logLinesPerSecond, program.hasRawOutput) = (self.logLinesPerSecond, self.rawOutput)
@@ -216,12 +220,15 @@ package struct ProgramDeclaration: AgentSettings {
 
     /// Describes a missing file, user or cluster that would keep the program from starting now. This is only a warning,
     /// because a job or an operator may still provide what is missing.
-    func missingPart(hasCluster: Bool) -> String? {
+    func missingPart(hasCluster: Bool, searchPath: String?) -> String? {
         if self.lease != nil, !hasCluster { return Self.missingCluster }
         if let user = self.user, !isKnownUser(user) {
             return "there is no user \(user): create it, or name another one"
         }
-        return [self.command, self.probe].filter { !$0.isEmpty }.compactMap { self.program($0).missingFile }.first
+        let variables = searchPath.map { ["PATH": $0] } ?? [:]
+        return [self.command, self.probe].filter { !$0.isEmpty }.compactMap {
+            self.program($0, with: variables).missingFile
+        }.first
     }
 
     private var readiness: Readiness {
@@ -230,28 +237,30 @@ package struct ProgramDeclaration: AgentSettings {
         return self.notify || self.job ? .signalled(within: limit) : .started
     }
 
-    /// Returns the manifold that runs this program.
+    /// Returns the manifold that runs this declaration, which is that of `entry`.
     ///
     /// - Parameter endStack: receives the exit status of a program with `ends-stack`.
     func manifold(
-        _ name: String,
+        for entry: ProgramEntry,
         needs inputs: NamedInputs,
         hasCluster: Bool,
         endStack: @escaping @Sendable (Int32) -> Void
     ) -> Manifold {
         let leases: [Resource<any ProgramLeases>] = self.lease != nil && hasCluster ? [.programLeases] : []
-        var manifold = Manifold.process(name, needs: inputs, .all(of: leases), Setting(self.behaviour)) {
+        let (behaviour, variables) = (Setting(self.behaviour), Setting(entry.variables[entry.workerName]))
+        var manifold = Manifold.process(entry.workerName, needs: inputs, .all(of: leases), behaviour, variables) {
             _,
             leases,
+            _,
             _ in
-            var program = self.program(self.command)
+            var program = self.program(self.command, with: try entry.variablesForStart())
             if self.endsStack { program.onExit = endStack }
             if let address = self.address, let device = self.device { program.floatingAddress = (address, device) }
             guard let lease = self.lease else { return program }
             guard let cluster = leases.first else { throw ConfigurationError(Self.missingCluster) }
             return try cluster.program(program, holding: lease, on: self.terms)
-        } ready: { _, _, _ in
-            try await self.program(self.probe).run(logLevel: .debug, stopTime: .zero)
+        } ready: { _, _, _, _ in
+            try await self.program(self.probe, with: entry.variablesForStart()).run(logLevel: .debug, stopTime: .zero)
         }
         .readiness(self.readiness)
         .stopping(graceful: self.stopTimeout)

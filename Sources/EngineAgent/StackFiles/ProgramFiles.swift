@@ -13,6 +13,14 @@ package struct ProgramEntry: Sendable {
     /// The number of the copy that this value stands for. Nil for the program as a whole.
     var copy: Int?
 
+    // `loadVariables` sets these values.
+    /// The variables of each manifold of the program, by its name.
+    var variables: [String: ProgramVariables] = [:]
+    /// The program's own `PATH`.
+    var searchPath: String?
+    /// Says that a file of variables cannot be read yet.
+    var unreadableFile: String?
+
     /// The name of the manifold, such as `web`, or `web/2` for a copy.
     var workerName: String { self.name + (self.copy.map { "/\($0)" } ?? "") }
 
@@ -22,7 +30,6 @@ package struct ProgramEntry: Sendable {
         return (1...count).map { number in
             var entry = self
             entry.copy = number
-            entry.declaration.environment["HOLDFAST_COPY"] = "\(number)"
             return entry
         }
     }
@@ -89,13 +96,14 @@ package enum ProgramFiles {
     /// Warnings about valid declarations that other supervisors would treat differently.
     package static func likelyMistakes(in programs: [ProgramEntry]) -> [String] {
         programs.flatMap { entry in
-            var mistakes = entry.declaration.environment.filter { $1.contains("$\($0)") || $1.contains("${") }.keys
-                .sorted().map {
-                    entry.error(
-                        .environment,
-                        "does not expand the variable in \($0): set it in the line of \"command\""
-                    )
-                }
+            var mistakes = entry.declaration.environment.filter { $1.contains(/\$[A-Za-z_]/) }.keys.sorted().map {
+                ConfigurationError(
+                    "\(entry.site(of: ["environment", $0])): \(entry.name): \($0) does not expand $NAME without braces: if you mean a variable, write ${NAME}"
+                )
+            }
+            if entry.declaration.lease?.contains("${") == true {
+                mistakes.append(entry.error(.lease, "does not expand variables: write the name out"))
+            }
             if entry.name == "release", !entry.declaration.job {
                 mistakes.append(
                     entry.error(.job, "is not set, so the command repeats: write 'release: {command: ..., job: true}'")
@@ -142,6 +150,9 @@ package enum ProgramFiles {
         }
         if !entry.declaration.directory.hasPrefix("/") {
             entry.declaration.directory = "\(directory)/\(entry.declaration.directory)"
+        }
+        entry.declaration.envFiles.paths = entry.declaration.envFiles.paths.map {
+            $0.hasPrefix("/") ? $0 : "\(directory)/\($0)"
         }
         return entry
     }

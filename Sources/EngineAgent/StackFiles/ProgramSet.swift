@@ -46,7 +46,10 @@ package struct ProgramSet {
     /// What the programs need but cannot find on this host.
     package var missingParts: [String] {
         self.entries.compactMap { entry in
-            entry.declaration.missingPart(hasCluster: self.hasCluster).map { "\(entry.site()): \(entry.name): \($0)" }
+            entry.unreadableFile
+                ?? entry.declaration.missingPart(hasCluster: self.hasCluster, searchPath: entry.searchPath).map {
+                    "\(entry.site()): \(entry.name): \($0)"
+                }
         }.sorted()
     }
 
@@ -73,7 +76,7 @@ package struct ProgramSet {
             self.programs[$0]?.copies != nil
         }
         var manifold = entry.declaration.manifold(
-            entry.workerName,
+            for: entry,
             needs: inputs,
             hasCluster: self.hasCluster,
             endStack: onExit

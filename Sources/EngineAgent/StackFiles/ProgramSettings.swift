@@ -104,3 +104,21 @@ struct HostText: Codable, Equatable, Sendable {
 
     var onThisHost: String { self.text.replacing(Self.variable, with: ProcessInfo.processInfo.hostName) }
 }
+
+/// One path, or a list of paths. Unlike in a list of names, a comma separates nothing.
+struct PathList: Codable, Equatable, Sendable {
+    var paths: [String] = []
+
+    init() {}
+
+    init(from decoder: any Decoder) throws {
+        guard let paths = (try? [String(from: decoder)]) ?? (try? [String](from: decoder)), paths.count <= 32 else {
+            throw SettingProblem("must be a path, or a list of up to 32 paths")
+        }
+        self.paths = paths
+    }
+
+    func encode(to encoder: any Encoder) throws { try self.paths.encode(to: encoder) }
+
+    var isEmpty: Bool { self.paths.isEmpty }
+}

@@ -1,0 +1,151 @@
+import DependencyEngine
+import FoundationEssentials
+import HoldfastProcesses
+import HoldfastUtilities
+
+/// The variables with which one program, or one copy, starts. They stay the same after a crash. Thread-safe.
+///
+/// Two of these objects are equal only if they are identical, so a reload restarts a program by giving it a new one.
+final class ProgramVariables: Equatable, Sendable {
+    enum State: Equatable {
+        /// The program has not started yet. A job may still create its files.
+        case unread
+        case unreadable
+        case read([String: String])
+    }
+
+    let state: Locked<State>
+
+    init(_ state: State = .unread) { self.state = Locked(state) }
+
+    static func == (left: ProgramVariables, right: ProgramVariables) -> Bool { left === right }
+}
+
+/// A file of variables is missing, or cannot be read.
+private struct UnreadableFile: Error, CustomStringConvertible {
+    let description: String
+}
+
+// These methods block to read files. Their errors and warnings never show a value.
+extension ProgramEntry {
+    /// The limit for the names and values of a program together, which is about what Linux accepts for one of them.
+    private static let largestVariables = 128 << 10
+
+    /// Returns the variables for a start, and reads them if this is the first one.
+    func variablesForStart() throws -> [String: String] {
+        let state = self.variables[self.workerName]?.state
+        if case .read(let values)? = state?.withLock({ $0 }) { return values }
+        state?.withLock { $0 = .unreadable }
+        let values = try self.readVariables().values
+        state?.withLock { $0 = .read(values) }
+        return values
+    }
+
+    /// Reads the variables of a program that has started before. Returns the function that makes its next start use them.
+    func rereadVariables() throws -> @Sendable () -> Void {
+        guard let state = self.variables[self.workerName]?.state, case .read = state.withLock({ $0 }) else { return {} }
+        let values = try self.readVariables().values
+        return { state.withLock { $0 = .read(values) } }
+    }
+
+    /// Checks the variables at the agent's start or at a reload, and decides which copies must restart for them.
+    ///
+    /// - Parameter previous: the variables of the programs that are installed, by the names of their manifolds.
+    mutating func loadVariables(after previous: [String: ProgramVariables]) throws {
+        for worker in self.workers {
+            let old = previous[worker.workerName] ?? ProgramVariables()
+            let state = old.state.withLock { $0 }
+            var new = state == .unreadable ? ProgramVariables() : old
+            do {
+                let (values, warnings) = try worker.readVariables()
+                if case .read(let used) = state, used != values { new = ProgramVariables(.read(values)) }
+                self.warnings += warnings.filter { !self.warnings.contains($0) }
+                self.searchPath = values["PATH"]
+            } catch let error as UnreadableFile {
+                // Do not replace a running program with one that cannot start.
+                if case .read = state { throw error }
+                self.unreadableFile = error.description
+            }
+            self.variables[worker.workerName] = new
+        }
+    }
+
+    /// Returns what the program gets in addition to the agent's own variables.
+    private func readVariables() throws -> (values: [String: String], warnings: [String]) {
+        guard !self.declaration.envFiles.isEmpty || !self.declaration.environment.isEmpty || self.copy != nil else {
+            return ([:], [])
+        }
+        let own = self.copy.map { ["HOLDFAST_COPY": "\($0)"] } ?? [:]
+        let inherited = ProcessInfo.processInfo.environment.merging(
+            self.declaration.user.map(variables(ofUser:)) ?? [:]
+        ) { $1 }
+        var (assigned, warnings, size) = ([String: String?](), [String](), 0)
+        func counted(_ text: String, at site: @autoclosure () -> String) throws -> String {
+            size += text.utf8.count
+            guard size > Self.largestVariables else { return text }
+            throw ConfigurationError(
+                "\(site()): the variables of \(self.name) exceed 128 KiB: move large values into files of their own"
+            )
+        }
+        for path in self.declaration.envFiles.paths {
+            let file = try self.readFile(at: path)
+            warnings += file.warnings.map { "\(path):\($0.line): \($0.text)" }
+            for assignment in file.assignments {
+                let site = "\(path):\(assignment.line)"
+                var expanded = 0
+                let value = try assignment.value?.replacingVariables { name, fallback in
+                    let value = own[name] ?? assigned[name].map { $0 ?? "" } ?? inherited[name] ?? fallback
+                    if value == nil {
+                        warnings.append("\(site): a ${...} names no variable, and is left out: set that variable")
+                    }
+                    expanded += value?.utf8.count ?? 0
+                    return try counted(value ?? "", at: site)
+                }
+                size -= expanded
+                _ = try counted(assignment.name + (value ?? ""), at: site)
+                assigned.updateValue(value, forKey: assignment.name)
+            }
+        }
+        let fromFiles = assigned.compactMapValues(\.self)
+        var values = own
+        /// A variable of `environment` can use the others. Its own name means the value that it replaces.
+        func value(of name: String, usedBy users: [String]) throws -> String? {
+            if let known = values[name] { return known }
+            guard let text = self.declaration.environment[name], users.last != name else {
+                return fromFiles[name] ?? inherited[name]
+            }
+            let site = "\(self.site(of: ["environment", name])): \(self.name)"
+            guard !users.contains(name), users.count < 32 else {
+                throw ConfigurationError(
+                    "\(site): \(name) and \(users.abbreviated()) use each other: write one of the values out"
+                )
+            }
+            do {
+                let result = try text.expandingVariables {
+                    try value(of: $0, usedBy: users + [name]).map { try counted($0, at: site) }
+                }
+                values[name] = result
+                return result
+            } catch let error as VariableError { throw ConfigurationError("\(site): \(name) \(error)") }
+        }
+        for name in self.declaration.environment.keys.sorted() { _ = try value(of: name, usedBy: []) }
+        return (fromFiles.merging(values) { $1 }, warnings)
+    }
+
+    private func readFile(at path: String) throws -> EnvFile {
+        let bytes: [UInt8]
+        do {
+            bytes = try PluginFile(
+                path,
+                in: PluginDirectory(path: ""),
+                largest: ProgramFiles.largestSize,
+                isProtected: false
+            ).bytes
+        } catch {
+            let problem = self.error(.envFiles, "names \(path), which \(error.problem)")
+            if case .unreadable = error.reason { throw UnreadableFile(description: problem.description) }
+            throw problem
+        }
+        do { return try EnvFile(bytes) } catch { throw ConfigurationError("\(path):\(error.line): \(error.text)") }
+    }
+}

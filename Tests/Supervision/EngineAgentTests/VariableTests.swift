@@ -1,0 +1,97 @@
+import DependencyEngine
+import FoundationEssentials
+import Testing
+
+@testable import EngineAgent
+
+@Suite final class VariableTests {
+    private let folder = FileManager.default.temporaryDirectory.appending(path: "\(UUID())").path
+
+    init() throws { try FileManager.default.createDirectory(atPath: self.folder, withIntermediateDirectories: false) }
+
+    deinit { try? FileManager.default.removeItem(atPath: self.folder) }
+
+    /// Loads a program with the file `.env`, which does not exist if `file` is nil.
+    private func load(_ file: String?, _ environment: String = "", after old: ProgramEntry? = nil) throws
+        -> ProgramEntry
+    {
+        try? FileManager.default.removeItem(atPath: "\(self.folder)/.env")
+        try file?.write(toFile: "\(self.folder)/.env", atomically: false, encoding: .utf8)
+        let text = "a:\n  command: x\n  env-file: .env\n  environment: {\(environment)}"
+        var entry = try ProgramFiles.read(Array(text.utf8), path: "stack", directory: self.folder)[0]
+        try entry.loadVariables(after: old?.variables ?? [:])
+        return entry
+    }
+
+    @Test(
+        "a file's values arrive unchanged",
+        arguments: [
+            ("A=Corner Shop", "Corner Shop"), ("A=h/db?a=b&c=5", "h/db?a=b&c=5"), ("A=ab$cd", "ab$cd"),
+            ("A=a#b #c", "a#b"),
+            ("\u{FEFF}export A = 'x\r\ny'\r\n", "x\ny"), (#"A="a\n\"\\\q""#, "a\n\"\\\\q"),
+            ("B=1\nA=${B}${NO_SUCH:-2}", "12"),
+            ("A=${:-$}{B}", "${B}"), ("A=$(id) `id`", "$(id) `id`"),
+        ]
+    )
+    func values(file: String, expected: String) throws {
+        #expect(try self.load(file).variablesForStart()["A"] == expected)
+    }
+
+    @Test("environment wins over the files, and can use them, itself and the agent's variables")
+    func layers() throws {
+        let environment = "A: '${A}+${Z}', Z: '${B}${EMPTY:-x}', PATH: 'bin:${PATH}', C: '$${B} $B'"
+        let path = try #require(ProcessInfo.processInfo.environment["PATH"])
+        let expected = ["A": "1+2x", "B": "2", "Z": "2x", "EMPTY": "", "PATH": "bin:\(path)", "C": "${B} $B"]
+        #expect(try self.load("A=1\nB=2\nEMPTY=", environment).variablesForStart() == expected)
+    }
+
+    @Test(
+        "an error names the line, and shows no value",
+        arguments: [
+            ("A=1\n\nB='swordfish", "", ".env:3: a quote"), ("A='x\ny'\nB: swordfish", "", ".env:3: write NAME=value"),
+            ("A=\"a\"swordfish", "", ".env:1: write"), ("A=1\nB=sword\0fish", "", ".env:2: this is not UTF-8"),
+            ("A=swordfish\n" + String(repeating: "A=${A}${A}\n", count: 40), "", "exceed 128 KiB"),
+            ("", "A: '${NO_SUCH}'", "stack:4: a: A uses ${NO_SUCH}"), ("", "A: '${B:?swordfish}'", "write $${"),
+            ("", "A: '${B}', B: '${A}'", "use each other"),
+        ]
+    )
+    func errors(file: String, environment: String, expected: String) {
+        let message = #expect(throws: ConfigurationError.self) { try self.load(file, environment) }?.description ?? ""
+        #expect(message.contains(expected) && !message.contains("sword"), "\(message)")
+    }
+
+    @Test("a file may have 256 KiB, and its variables 128 KiB", arguments: [0, 1])
+    func limits(excess: Int) {
+        for file in [
+            String(repeating: "#", count: 256 << 10 + excess),
+            "A=" + String(repeating: "x", count: 128 << 10 - 1 + excess),
+        ] {
+            #expect(((try? self.load(file)) != nil) == (excess == 0))
+        }
+    }
+
+    @Test("likely mistakes are warnings")
+    func warnings() throws {
+        let warnings = ProgramFiles.likelyMistakes(in: [try self.load("A= # later\nB=${NO_SUCH}", "URL: 'x:$PORT'")])
+        #expect(
+            warnings.count == 3
+                && zip(warnings, [".env:1: the comment", ".env:2: a ${", "URL does not expand"]).allSatisfy {
+                    $0.contains($1)
+                }
+        )
+    }
+
+    @Test("only a reload with other values replaces the variables, and a missing file never does")
+    func reloads() throws {
+        let first = try self.load(nil)
+        #expect(first.unreadableFile?.hasPrefix("stack:3: ") == true)
+        _ = try self.load("A=1")
+        #expect(try first.variablesForStart() == ["A": "1"])
+        #expect(try self.load("# moved", "A: 1", after: first).variables == first.variables)
+        #expect(try self.load("A=2", after: first).variables != first.variables)
+        #expect(try first.variablesForStart() == ["A": "1"])
+        try first.rereadVariables()()
+        #expect(try self.load("A=2", after: first).variables == first.variables)
+        #expect(throws: (any Error).self) { try self.load(nil, after: first) }
+    }
+}
