@@ -160,8 +160,8 @@ let package = Package(
         // General code
         .target(name: "HoldfastUtilities", dependencies: [heap], swiftSettings: settings),
         library("HoldfastExternalPrograms"),
-        library("HoldfastWire", [logging, metrics] + nio),
-        library("HoldfastRPC", ["HoldfastWire", nioHTTP1, nioSSL, nioWebSocket]),
+        library("HoldfastWire", [logging, metrics, nioHTTP1] + nio),
+        library("HoldfastRPC", ["HoldfastWire", nioSSL, nioWebSocket]),
         library("HoldfastSystemd", ["HoldfastCSystemd", "HoldfastExternalPrograms", logging]),
         library("HoldfastCommandLine", ["HoldfastSystemd", "HoldfastWire", argumentParser]),
 
@@ -173,10 +173,7 @@ let package = Package(
         library("ProcessWorkers", ["DependencyEngine", "HoldfastCWorkerGuard", "HoldfastProcesses"] + nio),
         library(
             "EngineAgent",
-            [
-                "DependencyEngineTools", "HoldfastCAgent", "HoldfastCYAML", "HoldfastCommandLine", "ProcessWorkers",
-                nioHTTP1,
-            ]
+            ["DependencyEngineTools", "HoldfastCAgent", "HoldfastCYAML", "HoldfastCommandLine", "ProcessWorkers"]
         ),
 
         // Rules without I/O, clock, task, lock or logger

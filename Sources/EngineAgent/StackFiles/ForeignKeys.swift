@@ -14,7 +14,7 @@ enum ForeignKeys {
         (["env"], #"use "environment""#),
         (["env_file", "dotenv", "envfile"], #"use "env-file""#),
         (["cwd", "dir", "workdir", "working_dir", "working-dir"], #"use "directory""#),
-        (["healthcheck", "readiness_probe"], #"use "probe" with a command"#),
+        (["healthcheck", "readiness_probe"], #"use "probe" with a URL or a command"#),
         (["liveness_probe"], #"use "probe" and "watchdog""#),
         (["stop_signal", "stopsignal"], #"use "stop-signal""#),
         (["stop_grace_period", "kill_timeout", "stopwaitsecs", "kill-delay"], #"use "stop-timeout", as in 10s"#),

@@ -53,10 +53,7 @@ enum LikelyMistakes {
             if value.elements?.contains(where: \.isNull) == true {
                 return "has an element without a value: remove it, or put null and ~ in quotes"
             }
-            guard key == "probe", case .text(let line, _) = value, line.prefixMatch(of: /[a-z]+:\/\//) != nil else {
-                return nil
-            }
-            return "must be a command, not a URL: for HTTP, write 'curl -fsS --noproxy \"*\" URL'"
+            return nil
         default: return nil
         }
     }

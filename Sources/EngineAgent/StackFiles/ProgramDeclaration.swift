@@ -3,6 +3,7 @@ import Glibc
 import HoldfastExternalPrograms
 import HoldfastProcesses
 import HoldfastUtilities
+import HoldfastWire
 import Logging
 import ProcessWorkers
 
@@ -226,9 +227,18 @@ package struct ProgramDeclaration: AgentSettings {
             return "there is no user \(user): create it, or name another one"
         }
         let variables = searchPath.map { ["PATH": $0] } ?? [:]
-        return [self.command, self.probe].filter { !$0.isEmpty }.compactMap {
+        return [self.command, self.probe].filter { !$0.isEmpty && ($0 == self.command || $0.url == nil) }.compactMap {
             self.program($0, with: variables).missingFile
         }.first
+    }
+
+    private func runProbe(with variables: [String: String]) async throws {
+        guard let url = self.probe.url else {
+            return try await self.program(self.probe, with: variables).run(logLevel: .debug, stopTime: .zero)
+        }
+        try await NetworkProbe(url, variables: variables.merging(Permits.current.environment) { $1 }).check(
+            within: max(self.probeInterval, .seconds(1))
+        )
     }
 
     private var readiness: Readiness {
@@ -260,7 +270,7 @@ package struct ProgramDeclaration: AgentSettings {
             guard let cluster = leases.first else { throw ConfigurationError(Self.missingCluster) }
             return try cluster.program(program, holding: lease, on: self.terms)
         } ready: { _, _, _, _ in
-            try await self.program(self.probe, with: entry.variablesForStart()).run(logLevel: .debug, stopTime: .zero)
+            try await self.runProbe(with: entry.variablesForStart())
         }
         .readiness(self.readiness)
         .stopping(graceful: self.stopTimeout)

@@ -1,5 +1,6 @@
 import DependencyEngine
 import FoundationEssentials
+import HoldfastWire
 
 // The types for those keys of a program's declaration that accept more than one form of value.
 
@@ -24,6 +25,9 @@ enum CommandSetting: Codable, Equatable, Sendable {
         case .words(let words): try words.encode(to: encoder)
         }
     }
+
+    /// The text, if it is the URL of a `NetworkProbe`.
+    var url: String? { if case .line(let line) = self, NetworkProbe.isURL(line) { line } else { nil } }
 
     var isEmpty: Bool {
         switch self {

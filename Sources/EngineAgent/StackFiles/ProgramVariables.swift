@@ -2,6 +2,7 @@ import DependencyEngine
 import FoundationEssentials
 import HoldfastProcesses
 import HoldfastUtilities
+import HoldfastWire
 
 /// The variables with which one program, or one copy, starts. They stay the same after a crash. Thread-safe.
 ///
@@ -70,8 +71,16 @@ extension ProgramEntry {
         }
     }
 
-    /// Returns what the program gets in addition to the agent's own variables.
+    /// Returns what the program gets in addition to the agent's own variables. Also checks the URL of its probe.
     private func readVariables() throws -> (values: [String: String], warnings: [String]) {
+        let result = try self.expandVariables()
+        do { _ = try self.declaration.probe.url.map { try NetworkProbe($0, variables: result.values) } } catch {
+            throw self.error(.probe, "\(error)")
+        }
+        return result
+    }
+
+    private func expandVariables() throws -> (values: [String: String], warnings: [String]) {
         guard !self.declaration.envFiles.isEmpty || !self.declaration.environment.isEmpty || self.copy != nil else {
             return ([:], [])
         }

@@ -5,9 +5,10 @@ import HoldfastCommandLine
 import HoldfastExternalPrograms
 import HoldfastProcesses
 import HoldfastUtilities
+import HoldfastWire
 
-/// The probe for the command of `lease run`. It runs a shell script under a separate guard process, which kills
-/// whatever the script leaves behind.
+/// The probe for the command of `lease run`. Unless it is a URL, it runs a shell script under a separate guard process,
+/// which kills whatever the script leaves behind.
 struct CommandProbe: Sendable {
     static let guardName = "probe-guard"
 
@@ -36,6 +37,12 @@ struct CommandProbe: Sendable {
 
     /// Runs the script once. Returns why it has failed, or nil if it has succeeded.
     private func failure(within limit: Duration) async -> String? {
+        if NetworkProbe.isURL(self.script) {
+            do { try await NetworkProbe(self.script, variables: self.environment).check(within: limit) } catch {
+                return "\(error)"
+            }
+            return nil
+        }
         guard let (own, other) = socketPair() else { return "\(CommandError("cannot create a socket", errno: errno))" }
         // Closing the socket makes the probe's guard process kill whatever the script has left running.
         // `GuardConnection` reaps that guard.

@@ -5,6 +5,7 @@ import HoldfastCommandLine
 import HoldfastExternalPrograms
 import HoldfastProcesses
 import HoldfastUtilities
+import HoldfastWire
 
 /// The options of `holdfast lease run`. The extensions of this type carry out the command.
 struct LeaseRun: ClusterCommand {
@@ -97,8 +98,8 @@ struct LeaseRun: ClusterCommand {
 
     @Option(
         help: ArgumentHelp(
-            "A shell command that succeeds while the command works. After three failures in a row, the command is stopped and the lease passes on.",
-            valueName: "command"
+            "An http:// or tcp:// URL, or a shell command, that succeeds while the command works. After three failures in a row, the command is stopped and the lease passes on.",
+            valueName: "url|command"
         )
     )
     var probe: String?
@@ -203,7 +204,10 @@ struct LeaseRun: ClusterCommand {
             self.startTimeout == nil || self.probe != nil || UnitReporter(startTime: nil) != nil,
             "--start-timeout works only with --probe, or in the main process of a unit with Type=notify"
         )
-        try require(self.probe?.allSatisfy(\.isWhitespace) != true, "--probe needs a command")
+        try require(self.probe?.allSatisfy(\.isWhitespace) != true, "--probe needs a URL or a command")
+        if let url = self.probe, NetworkProbe.isURL(url) {
+            do { _ = try NetworkProbe(url, variables: [:]) } catch { throw ValidationError("--probe \(error)") }
+        }
         try require(self.probeInterval == nil || self.probe != nil, "--probe-interval requires --probe")
         try require(!self.noWait || self.timeout == nil, "use either --no-wait or --timeout")
         try require(

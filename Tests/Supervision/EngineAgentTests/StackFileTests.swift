@@ -52,7 +52,7 @@ import Testing
             ("x-a: &a False\nb: *a", "in quotes"), ("x-a: &a {command: 1.5}\nb: {<<: *a}", "in quotes"),
             ("a:\n  lease: false\n  command: x", "must be a name"), ("a:\n  lease: None\n  command: x", "a name"),
             ("a:\n  probe: off\n  command: x", "must be a command"), ("a: x\nb: [ls, ~]", "null and ~ in quotes"),
-            ("a:\n  probe: http://localhost\n  command: x", "curl"), ("a:\n  neds:\n  command: x", "such as needs"),
+            ("a:\n  neds:\n  command: x", "such as needs"),
             ("a: x\nb: {command: worker --queues=a,b}", "comma in quotes"),
             ("a: x\nb: {command: worker --queues=mail,user}", "comma in quotes"),
             ("a: x\nb: {command: x, environment: {HOSTS: a,b}}", "comma in quotes"),
