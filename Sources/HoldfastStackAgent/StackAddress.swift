@@ -2,6 +2,7 @@ import ArgumentParser
 import EngineAgent
 import Glibc
 import HoldfastCommandLine
+import HoldfastSystemd
 import HoldfastUtilities
 
 /// The option that selects the lines of a stack in the journal.
@@ -9,6 +10,8 @@ struct StackUnit: JournalUnit {
     static let program = HoldfastAgent.name
     static let noun = "program"
     static let listCommand = "status"
+    /// The metadata with the stack's folder, which each event has in the journal.
+    static let folderKey = "stack"
     static let eventNames = [
         "backing-off": "retrying", "bounced": "restarted", "parked": "stays-stopped", "resumed": "start-requested",
         "installed": "added", "uninstalled": "removed", "worker-changed": "program-changed", "engine": "stack",
@@ -16,6 +19,13 @@ struct StackUnit: JournalUnit {
 
     @Option(help: "Show only this unit, such as \(HoldfastAgent.name).service.")
     var unit: String?
+
+    /// Returns the unit that has last run the stack of the current folder. It is found even while it is down.
+    func defaultUnit() async -> String? {
+        guard let folder = StackAddress.nearestStack else { return nil }
+        let entry = try? await JournalQuery(matching: [[Self.folderKey.uppercased(): folder]]).last(1).first
+        return entry.flatMap { $0["_SYSTEMD_USER_UNIT"] ?? $0["_SYSTEMD_UNIT"] }
+    }
 }
 
 /// Determines the socket of a stack, for the agent itself and for its commands.
@@ -36,13 +46,13 @@ struct StackAddress: AgentAddress {
     ///
     /// - Parameter selection: the programs that the user wants to run.
     func lock(_ location: StackLocation?, selection: [String]) async throws -> String {
-        let (path, isPrivate) = try Self.sockets.choosePath(
+        let path = try Self.sockets.choosePath(
             self.socket,
             name: AgentSockets.name(ofStack: location?.folder)
         )
         if self.socket == nil { try await Self.refuseSecondAgent(in: location?.folder, selection: selection) }
         try await AgentSockets.lock(path)
-        if isPrivate, let location {
+        if self.socket == nil, let location {
             unlink("\(path).file")
             symlink(location.file, "\(path).file")
         }
@@ -53,7 +63,7 @@ struct StackAddress: AgentAddress {
         guard let folder else {
             return try await AgentSockets.refuseSecondAgent(at: Self.sockets.service, for: Self.sockets.service)
         }
-        guard let other = await Self.sockets.runningAgent(stack: folder) else { return }
+        guard let other = Self.sockets.runningAgent(stack: folder) else { return }
         let start =
             selection.isEmpty
             ? "" : "run 'start \(selection.map(\.quotedForShell).joined(separator: " "))' in that stack, or "
@@ -67,7 +77,7 @@ struct StackAddress: AgentAddress {
     /// Returns the socket of the agent that runs the programs declared in the current folder or the nearest folder
     /// above it. If there is no such folder, returns the socket of the systemd service. Prints the choice to standard
     /// error.
-    static func findAgent() async throws -> (path: String, owner: uid_t?) {
+    static func findAgent() throws -> (path: String, owner: uid_t?) {
         let folder = Self.nearestStack
         func announce(_ folder: String?, _ owner: String = "") {
             Terminal.write(
@@ -75,7 +85,7 @@ struct StackAddress: AgentAddress {
                 toStandardError: true
             )
         }
-        if let path = await Self.sockets.runningAgent(stack: folder) {
+        if let path = Self.sockets.runningAgent(stack: folder) {
             announce(folder)
             return (path, nil)
         }
@@ -83,13 +93,13 @@ struct StackAddress: AgentAddress {
         // programs. On a host with systemd, there are none. The command is then meant for the systemd service, and must
         // not reach another user's agent just because the service is down.
         let withoutFile: [String?] = access("/run/systemd/system", F_OK) == 0 ? [] : Self.enclosingFolders + [nil]
-        if let other = await Self.sockets.agentOfOtherUser(stacks: folder.map { [$0] } ?? withoutFile) {
+        if let other = Self.sockets.agentOfOtherUser(stacks: folder.map { [$0] } ?? withoutFile) {
             announce(other.folder, " of user \(other.user)")
             return (other.socket, other.user)
         }
         throw CommandError(
             folder.map {
-                "the stack in \($0) is not running for this user: start it there with '\(HoldfastAgent.name)'. If it runs, use the agent's user and its --socket"
+                "the stack in \($0) is not running for this user: start its unit, or run '\(HoldfastAgent.name)' there. If it runs, use the agent's user and its --socket"
             }
                 ?? "there is no stack in this folder or above, and the service is not running or needs root: change the folder, or use --socket"
         )

@@ -23,7 +23,8 @@ struct RunStack: AsyncParsableCommand {
     var selection: [String] = []
 
     @concurrent func run() async {
-        let process = AgentProcess(name: HoldfastAgent.name, wording: StackWording())
+        let fields = self.files.location.map { [StackUnit.folderKey: $0.folder] } ?? [:]
+        let process = AgentProcess(name: HoldfastAgent.name, wording: StackWording(), journalFields: fields)
         await process.run { try await RunningStack(self, in: process) }
     }
 }
@@ -75,7 +76,9 @@ struct PrintUnit: ParsableCommand {
             agent: HoldfastAgent.name,
             paths: [("--plugins", self.files.plugins), ("--file", self.files.stackFile?.path)],
             listen: self.listen,
-            credentials: self.credentials
+            credentials: self.credentials,
+            isOneOfSeveral: self.files.location != nil,
+            takesOptions: self.files.location == nil
         )
     }
 }

@@ -1,8 +1,6 @@
 import EngineAgent
 import FoundationEssentials
 import Glibc
-import HoldfastCommandLine
-import HoldfastWire
 
 /// Where a stack is declared.
 struct StackLocation {
@@ -12,8 +10,8 @@ struct StackLocation {
     let file: String
 }
 
-/// The name of a stack's socket is derived from the folder of the stack's file. A symbolic link `NAME.socket.file` next
-/// to the socket leads to that file.
+/// A symbolic link `NAME.socket.file` next to a stack's socket leads to the stack's file. Outside a service, `NAME` is
+/// derived from the folder of that file.
 extension AgentSockets {
     /// Returns the name of the socket of the agent that runs the programs in `folder`. It is a hash instead of the
     /// folder's name, because the path of a socket is limited to about 100 bytes.
@@ -25,7 +23,7 @@ extension AgentSockets {
     /// matches if its program file was in this folder when the agent started. It also matches if the file's path leads
     /// to this folder now, because a symbolic link has changed.
     private func sockets(of user: uid_t, stack folder: String) -> [String] {
-        self.privateDirectories(of: user).flatMap { directory in
+        (self.privateDirectories(of: user) + self.serviceDirectories(of: user)).flatMap { directory in
             let links = ((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []).filter {
                 $0.hasSuffix(".socket.file") && Self.folder(ofLink: "\(directory)/\($0)") == folder
             }
@@ -47,16 +45,8 @@ extension AgentSockets {
 
     /// Returns the socket of the user's agent that runs the programs in `folder`. That agent may be a systemd service.
     /// If `folder` is nil, returns the socket of the service.
-    func runningAgent(of user: uid_t = geteuid(), stack folder: String?) async -> String? {
+    func runningAgent(of user: uid_t = geteuid(), stack folder: String?) -> String? {
         guard let folder else { return self.runningAgent(of: user) }
-        let isOwn = user == geteuid()
-        for path in self.services(of: user) where access(path, W_OK) == 0 {
-            let plugins = try? await JSONDecoder().decode(
-                PluginReport.self,
-                from: Data(callEngine(at: path, owner: isOwn ? nil : user, EngineMethod.plugins.rawValue, [:]))
-            )
-            if plugins?.directory.flatMap(realPath) == folder { return path }
-        }
         return self.sockets(of: user, stack: folder).first(where: Self.isListening)
     }
 
@@ -64,7 +54,7 @@ extension AgentSockets {
     ///
     /// An agent is identified by the folder of the stack file that it runs. This method tries each of `folders` in
     /// turn, and returns the first agent that it finds.
-    func agentOfOtherUser(stacks folders: [String?]) async -> (socket: String, user: uid_t, folder: String?)? {
+    func agentOfOtherUser(stacks folders: [String?]) -> (socket: String, user: uid_t, folder: String?)? {
         guard geteuid() == 0 else { return nil }
         func names(in path: String) -> [String] { (try? FileManager.default.contentsOfDirectory(atPath: path)) ?? [] }
         let numbers = (names(in: "/tmp") + names(in: "/dev/shm")).filter { $0.hasPrefix("\(self.program)-") }.map {
@@ -73,7 +63,7 @@ extension AgentSockets {
         let users = Set((numbers + names(in: "/run/user")).compactMap { uid_t($0) }).subtracting([0]).sorted()
         for folder in folders {
             for user in users {
-                if let socket = await self.runningAgent(of: user, stack: folder) {
+                if let socket = self.runningAgent(of: user, stack: folder) {
                     return (socket, user, folder)
                 }
             }

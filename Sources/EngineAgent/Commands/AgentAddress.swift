@@ -62,7 +62,7 @@ struct SocketAddressOption<Program: Agent>: AgentAddress {
 
     /// Locks the agent's control socket, so that no second agent can use it, and returns its path.
     func lock() async throws -> String {
-        let (path, service) = (try Self.sockets.choosePath(self.socket).path, Self.sockets.service)
+        let (path, service) = (try Self.sockets.choosePath(self.socket), Self.sockets.service)
         if self.socket == nil { try await AgentSockets.refuseSecondAgent(at: service, for: service) }
         try await AgentSockets.lock(path)
         return path
@@ -83,14 +83,18 @@ package struct LogsOption<Address: AgentAddress>: JournalUnit {
 
     package var unit: String? { self.journal.unit }
 
+    package func defaultUnit() async -> String? { await self.journal.defaultUnit() }
+
     package func recentLines(_ parameters: JSONValue) async throws -> RecentLines? {
         guard self.unit == nil else { return nil }
         // If the systemd service does not answer, return nil, so that the command reads the journal. The journal keeps
         // the lines of a stopped service.
         let isService = self.address.socket == nil && Address.defaultsToService
         var recent: RecentLines
-        do { recent = try await self.address.response(to: .logs, parameters).decoded() } catch _ where isService {
-            return nil
+        do { recent = try await self.address.response(to: .logs, parameters).decoded() } catch {
+            let hasUnit = self.address.socket == nil ? await self.defaultUnit() != nil : false
+            if isService || hasUnit { return nil }
+            throw error
         }
         // Do not limit the lines to the current unit, because the service may have run in other units before.
         if isService { recent.unit = nil }

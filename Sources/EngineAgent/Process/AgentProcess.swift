@@ -26,12 +26,14 @@ package struct AgentProcess: Sendable {
     /// - Parameters:
     ///   - name: The program's name in the journal.
     ///   - messageIDs: The `MESSAGE_ID` for each value of the metadata `event`, if the program has its own catalogue.
+    ///   - journalFields: Metadata that the journal gets with each event.
     ///   - metadataProvider: Adds metadata to all log lines.
     ///   - logHandler: Wraps or replaces the handler of each logger; see `Agent.logHandler(label:standard:)`.
     package init(
         name: String,
         wording: any AgentWording = StandardWording(),
         messageIDs: [String: String]? = nil,
+        journalFields: [String: String] = [:],
         metadataProvider: Logger.MetadataProvider? = nil,
         logHandler: @escaping @Sendable (_ label: String, _ standard: any LogHandler) -> any LogHandler = { $1 }
     ) {
@@ -40,11 +42,15 @@ package struct AgentProcess: Sendable {
         holdfast_flush_each_line()
         (self.name, self.wording) = (name, wording)
         let ids = messageIDs ?? JournalCatalog(program: name).messageIDs
+        // A unit that is one of several has its own name; see `UnitOptions.print`.
+        let ownName =
+            journalFields.isEmpty ? nil : serviceDirectory("RUNTIME_DIRECTORY", of: name)?.split(separator: "/").last
         let sink = LogSink(
-            identifier: name,
+            identifier: ownName.map(String.init) ?? name,
             destination: LogSink.detect(environment: ProcessInfo.processInfo.environment)
         ) {
             JournalCatalog.prepare(&$0, messageIDs: ids)
+            if $0.metadata["event"] != nil { $0.metadata.merge(journalFields) { $1 } }
         }
         LoggingSystem.bootstrap(
             { label, provider in

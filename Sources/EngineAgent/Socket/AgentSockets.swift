@@ -41,8 +41,16 @@ package struct AgentSockets {
     }
 
     /// The sockets that a user's agent can have if it runs as a systemd service.
-    package func services(of user: uid_t = geteuid()) -> [String] {
+    func services(of user: uid_t = geteuid()) -> [String] {
         (user == geteuid() ? [self.service] : []) + ["\(self.runtimeDirectory(of: user))/\(self.program)/engine.socket"]
+    }
+
+    /// The directories of all services of this program that a user's commands can mean, each with its own socket.
+    package func serviceDirectories(of user: uid_t) -> [String] {
+        ((user == geteuid() ? ["/run"] : []) + [self.runtimeDirectory(of: user)]).flatMap { parent in
+            let names = (try? FileManager.default.contentsOfDirectory(atPath: parent)) ?? []
+            return names.filter { "\($0)-".hasPrefix("\(self.program)-") }.sorted().map { "\(parent)/\($0)" }
+        }
     }
 
     /// The existing directories among `directories` that only the user can access.
@@ -59,16 +67,15 @@ package struct AgentSockets {
     }
 
     /// Chooses the path of this agent's socket: `given`, that of the service, or one in a private directory.
-    package func choosePath(_ given: String?, name: String = Self.defaultName) throws -> (path: String, isPrivate: Bool)
-    {
+    package func choosePath(_ given: String?, name: String = Self.defaultName) throws -> String {
         if let path = given ?? serviceDirectory("RUNTIME_DIRECTORY", of: self.program).map({ "\($0)/engine.socket" }) {
-            return (path, false)
+            return path
         }
         for directory in self.directories() {
             mkdir(directory, 0o700)
             guard Self.isPrivate(directory) else { continue }
             protectFromCleaning(directory)
-            return ("\(directory)/\(name).socket", true)
+            return "\(directory)/\(name).socket"
         }
         throw ConfigurationError("cannot create a private directory in /tmp or /dev/shm: use --socket")
     }

@@ -50,12 +50,18 @@ package struct UnitOptions: ParsableArguments {
         return ["root", "0"].contains(self.user) ? .keepingPrivileges : .full
     }
 
-    /// - Parameter paths: the agent's options that name a file or a directory, with their values.
+    /// - Parameters:
+    ///   - paths: the agent's options that name a file or a directory, with their values.
+    ///   - isOneOfSeveral: whether a host can have other units of this agent. The unit's name then becomes a part of its
+    ///     directories and of its name in the journal.
+    ///   - takesOptions: whether the variable `HOLDFAST_OPTIONS` adds options to the command `run`.
     package func print(
         agent: String,
         paths: [(option: String, path: String?)],
         listen: ListenOption,
-        credentials: CredentialOptions
+        credentials: CredentialOptions,
+        isOneOfSeveral: Bool = false,
+        takesOptions: Bool = false
     ) throws {
         let program = try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")
         let config = paths.flatMap { option, path in
@@ -74,14 +80,16 @@ package struct UnitOptions: ParsableArguments {
             try self.userUnit || self.sandbox == .keepingPrivileges
             ? [] : [self.user.map { "User=\(try $0.quotedForUnit(as: .value))" } ?? "DynamicUser=yes"]
         settings += try credentials.entries.map { "LoadCredential=\(try $0.quotedForUnit(as: .value))" }
+        let name = isOneOfSeveral ? "\(agent)-%N" : agent
         settings += [
-            "SyslogIdentifier=\(agent)", "WorkingDirectory=%S/\(agent)",
-            "RuntimeDirectory=\(agent)",
-            "RuntimeDirectoryMode=0700", "StateDirectory=\(agent)",
+            "SyslogIdentifier=\(name)", "WorkingDirectory=%S/\(name)", "RuntimeDirectory=\(name)",
+            "RuntimeDirectoryMode=0700", "StateDirectory=\(name)",
         ]
+        if takesOptions { settings.append("Environment=HOLDFAST_OPTIONS=") }
         var unit = ServiceUnit(
-            heading: ["Description=\(agent)"],
-            runCommand: try Self.commandLine([program, "run"] + config + listen),
+            heading: ["Description=\(isOneOfSeveral ? "%N, run by " : "")\(agent)"],
+            runCommand: try Self.commandLine([program, "run"] + config + listen)
+                + (takesOptions ? " $HOLDFAST_OPTIONS" : ""),
             checkCommand: try Self.commandLine([program, "check"] + config),
             settings: settings,
             sandbox: self.sandbox

@@ -19,6 +19,9 @@ package protocol JournalUnit: ParsableArguments, Sendable {
     /// The unit to show, such as `shop.service`. Nil selects all units in which the agent has run.
     var unit: String? { get }
 
+    /// Returns the unit to show if the user has named none, or nil for all.
+    func defaultUnit() async -> String?
+
     /// Asks the running agent for its recent log lines (`AgentMethod.logs`). Returns nil if the command must read the
     /// journal without asking an agent.
     func recentLines(_ parameters: JSONValue) async throws -> RecentLines?
@@ -29,6 +32,12 @@ extension JournalUnit {
     package static var listCommand: String { "engine report" }
     package static var eventNames: [String: String] { [:] }
 
+    /// The names under which the agent can log in a unit. One of several units adds its own name.
+    static func identifiers(in unit: String?) -> [String] {
+        [Self.program] + (unit.map { ["\(Self.program)-\($0.replacing(/\.service$/, with: ""))"] } ?? [])
+    }
+
+    package func defaultUnit() async -> String? { nil }
     package func recentLines(_ parameters: JSONValue) async throws -> RecentLines? { nil }
 }
 
@@ -67,7 +76,8 @@ package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
             mayBeEmpty: recent?.unfinished?.isEmpty == false
         ) { entry in
             let program =
-                entry["SYSLOG_IDENTIFIER"] == Unit.program || entry.isFromSystemd ? nil : entry["SYSLOG_IDENTIFIER"]
+                Unit.identifiers(in: entry.unit).contains(entry["SYSLOG_IDENTIFIER"] ?? "") || entry.isFromSystemd
+                ? nil : entry["SYSLOG_IDENTIFIER"]
             return [entry.level, program, entry.message].compactMap(\.self).joined(separator: ": ")
         }
         if !self.journal.follow { try await self.print(recent) }
@@ -157,15 +167,18 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
     )
         async throws
     {
-        let unit =
-            runningUnit
-            ?? self.selection.unit.map { $0.hasSuffix(".service") || $0.hasSuffix(".scope") ? $0 : "\($0).service" }
+        let named = self.selection.unit.map {
+            $0.hasSuffix(".service") || $0.hasSuffix(".scope") ? $0 : "\($0).service"
+        }
+        let unit = if let known = runningUnit ?? named { known } else { await self.selection.defaultUnit() }
         func alternatives(for workers: [String]) -> [[String: String]] {
             var matches: [[String: String]] = []
             for agentField in includingOutput ? ["SYSLOG_IDENTIFIER", "AGENT"] : ["SYSLOG_IDENTIFIER"] {
                 for unitField in ["_SYSTEMD_UNIT", "_SYSTEMD_USER_UNIT"] {
-                    let match = [agentField: Unit.program, unitField: unit].compactMapValues(\.self)
-                    matches += workers.isEmpty ? [match] : workers.map { match.merging(["WORKER": $0]) { $1 } }
+                    for identifier in Unit.identifiers(in: unit) {
+                        let match = [agentField: identifier, unitField: unit].compactMapValues(\.self)
+                        matches += workers.isEmpty ? [match] : workers.map { match.merging(["WORKER": $0]) { $1 } }
+                    }
                 }
             }
             return matches

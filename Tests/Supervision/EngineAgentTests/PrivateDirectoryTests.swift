@@ -16,6 +16,6 @@ func privateDirectory(mode: mode_t) throws {
     try #require(chmod(existing, mode) == 0)
     let isPrivate = mode == 0o700
     #expect(sockets.privateDirectories() == (isPrivate ? [existing] : []))
-    #expect(try sockets.choosePath(nil).path.hasPrefix("\(existing)/") == isPrivate)
+    #expect(try sockets.choosePath(nil).hasPrefix("\(existing)/") == isPrivate)
     #expect(!AgentSockets.isPrivate(existing, to: geteuid() + 1))
 }
