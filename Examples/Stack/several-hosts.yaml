@@ -26,5 +26,5 @@ web:
   command: gunicorn --bind 0.0.0.0:8000 web:application
   environment: *database
   needs: [migration]
-  probe: curl -fsS --noproxy '*' 127.0.0.1:8000
+  probe: http://127.0.0.1:8000
   watchdog: 15s

@@ -21,6 +21,8 @@ mkdir deep
 fails 1 holdfast-agent status
 (cd /shop; holdfast-agent status)
 holdfast-agent restart web | grep -x 'web is ready'
+fails 1 holdfast-agent stop web mial
+holdfast-agent status web
 holdfast-agent status | grep -E '^build +done +[0-9:]{8} '
 fails 64 holdfast-agent engine park web
 # A program with ends-stack is only a job if the run has not included it.

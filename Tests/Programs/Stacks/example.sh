@@ -1,5 +1,5 @@
-# The example's stack explains a killed database, recovers, and stops in order.
-install -D -m 664 -t /stack example/*
+# The example's stack explains a killed database, recovers, and stops in order. Two copies of it run as services.
+install -D -m 664 -t /stack example/* example/.env
 chown -R nobody /stack
 cd /stack
 agent() { setpriv --reuid nobody holdfast-agent "$@"; }
@@ -8,12 +8,38 @@ setpriv --reuid nobody holdfast-agent 2>log &
 started web 1
 engine signal postgres KILL
 await 'grep "postgres failed.*status 137" log'
-started web 2; started queue 1; started migration 1
+started web 2; started queue/1 1; started queue/2 1; started migration 1
 curl -X POST 127.0.0.1:8000
 await 'curl 127.0.0.1:8000 | grep "1 of 1"'
 fails 1 engine signal migration HUP
 fails 1 engine signal web NOTHING
 pkill -x holdfast-agent
 wait $!
-grep -oE '(web|queue|postgres) stopped' log | tail -n 1 | grep postgres
+grep -oE '(web|queue/.|postgres) stopped' log | tail -n 1 | grep postgres
 grep 'received fast shutdown request' log
+
+cp -a /stack /second
+sed -i -e s/8000/8001/ -e s/5440/5441/ /second/.env
+for name in stack second; do
+    (cd /$name; holdfast-agent unit --user nobody --no-sandbox >/etc/systemd/system/$name.service)
+    systemctl start $name
+done
+for name in stack second; do (cd /$name; await holdfast-agent status); done
+curl -X POST 127.0.0.1:8001 | grep 'of 2'
+curl 127.0.0.1:8000 | grep 'of 1'
+await 'journalctl -q -t holdfast-agent-second -u second | grep "web is ready"'
+cd /second
+await 'holdfast-agent logs queue web | grep "queue/.: copy . has shipped"'
+holdfast-agent logs | fails 1 grep ' stack\['
+holdfast-agent stop queue
+systemctl restart second
+fails 1 holdfast-agent status queue >output
+grep -E '^queue/2 +stopped' output
+(cd /stack; holdfast-agent status queue)
+
+# A mistake stops only its own project, whose log is still found.
+echo 'web: {neds: postgres}' >holdfast.yaml
+fails 1 systemctl restart second
+await 'holdfast-agent logs | grep "holdfast.yaml:1"'
+engine history web | grep 'web is ready'
+(cd /stack; holdfast-agent status)

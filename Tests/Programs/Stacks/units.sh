@@ -1,8 +1,9 @@
 # Units work for root with a sandbox, in a namespace of the journal and for a user, and logs finds their lines.
 program web 'echo first; echo "$RUN$RUNTIME_DIRECTORY$STATE_DIRECTORY as $(id -un)"; exec sleep 999' '"user": "nobody", "essential": true'
 holdfast-agent unit --user root >/etc/systemd/system/holdfast-agent.service
-override holdfast-agent Environment=RUN=system LogNamespace=agent
+override holdfast-agent Environment=RUN=system Environment=HOLDFAST_OPTIONS=--listen=8081 LogNamespace=agent
 systemctl start holdfast-agent
+curl -f 127.0.0.1:8081/health/web
 systemctl reload holdfast-agent
 await 'holdfast-agent logs web | grep "web: system as nobody"'
 [ $(holdfast-agent logs web -n 2 | wc -l) = 2 ]
@@ -23,3 +24,11 @@ for verb in start reload; do XDG_RUNTIME_DIR=/run/ada setpriv --reuid ada system
 await 'holdfast-agent logs --unit mine | grep "web: user unit of ada"'
 logged 'exceeds its log lines per second' _UID=4321
 await 'holdfast-agent logs --unit mine | grep "mine(user 4321).systemd.*Started"'
+
+# A user's project has its own service too.
+stack /project <<<'own: echo "in a project"; exec sleep 999'
+holdfast-agent unit --user-unit >/etc/systemd/user/project.service
+ada() { XDG_RUNTIME_DIR=/run/ada setpriv --reuid ada "$@"; }
+ada systemctl --user start project
+await ada holdfast-agent status own
+await 'holdfast-agent logs own | grep "project(user 4321).*in a project"'

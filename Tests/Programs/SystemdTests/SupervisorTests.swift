@@ -11,13 +11,13 @@ import Testing
         "a stack behaves as its script describes",
         arguments: [
             "example", "files", "commands", "outcomes", "output", "container", "keys", "journal", "leases",
-            "interrupted-job", "one-address-family", "stops", "addresses", "upgrade", "old-files",
+            "interrupted-job", "one-address-family", "stops", "addresses", "upgrade", "old-files", "variables", "copies",
         ]
     )
     func script(name: String) async throws {
         try await Container.run(
             ["prepare", name].map { try Project.text("Tests/Programs/Stacks/\($0).sh") }.joined(),
-            files: ["Examples/Stack/holdfast.yaml", "Examples/Stack/web.py"]
+            files: ["Examples/Stack/holdfast.yaml", "Examples/Stack/web.py", "Examples/Stack/.env"]
         )
     }
 
