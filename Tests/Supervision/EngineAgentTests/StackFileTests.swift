@@ -47,7 +47,7 @@ import Testing
             ("a: {command: x}\nlease: orders", "indent it"), ("a: x\nneeds: [a]", "indent it"),
             ("a: x\nenvironment: {A: b}", "indent it"), ("a: x\nlease_duration: 5s", "indent it"),
             ("a: x\nversion: \"0.5\"", "another tool"), ("a: x\nlog_level: info", "another tool"),
-            ("a: x\nvolumes: {data: }", "another tool"), ("a: x\nenv_file: .env", #""env-file""#),
+            ("a: x\nvolumes: {data: }", "another tool"), ("a: x\nenv_file: .env", "indent it"),
             ("a: x\ndebug: true", "in quotes"), ("a: x\nport: 80", "in quotes"), ("a: x\nb:", "must be a line"),
             ("x-a: &a False\nb: *a", "in quotes"), ("x-a: &a {command: 1.5}\nb: {<<: *a}", "in quotes"),
             ("a:\n  lease: false\n  command: x", "must be a name"), ("a:\n  lease: None\n  command: x", "a name"),
