@@ -27,6 +27,7 @@ public struct EngineClock: Clock {
 
     /// Whether this clock shows real time. If not, it is the clock of a test.
     package let isReal: Bool
+    private let unixTimeAtCreation = currentUnixTime
     private let readTime: @Sendable () -> Duration
     private let sleepOfTest: @Sendable (_ until: Duration) async throws -> Void
     private let callOfTest: (@Sendable (_ at: Duration, @escaping @Sendable () -> Void) -> @Sendable () -> Void)?
@@ -57,6 +58,17 @@ public struct EngineClock: Clock {
     public var minimumResolution: Duration { .nanoseconds(1) }
     /// The time since the engine was created.
     var elapsed: Duration { self.readTime() }
+
+    /// The Unix time at which this clock showed zero. With the real time, it follows changes of the system's clock.
+    private var origin: Double { self.isReal ? currentUnixTime - self.elapsed.inSeconds : self.unixTimeAtCreation }
+
+    func unixTime(at offset: Duration) -> Double { self.origin + offset.inSeconds }
+
+    /// Returns the offset of a date. Very distant dates are moved closer, so that they cause no overflow.
+    func offset(ofUnixTime time: Double) -> Duration {
+        let limit = Duration.longestDelay.inSeconds
+        return .seconds(max(-limit, min(limit, time - self.origin)))
+    }
 
     /// Returns when the clock has reached `deadline`. Throws `CancellationError` if the current task is cancelled.
     public func sleep(until deadline: Instant, tolerance: Duration? = nil) async throws {

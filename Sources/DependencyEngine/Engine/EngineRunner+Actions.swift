@@ -11,6 +11,12 @@ extension EngineRunner {
                 self.slots[id].isPublished = true
                 self.slots[id].cell?.set(self.slots[id].output, generation: self.machine.nodes[id].generation)
             case .retract(let id): self.retract(id)
+            case .beginRound(let id): self.slots[id].handle?.tasks.beginRound()
+            case .roundFailed(let id): self.metrics?.countFailedRound(of: self.machine.nodes[id].name)
+            case .lastRunIsKnown(let id):
+                guard self.metrics != nil else { continue }
+                let time = self.machine.schedule(of: id)?.lastRun.map(self.clock.unixTime)
+                self.metrics?.setLastSuccess(of: self.machine.nodes[id].name, to: time ?? 0)
             case .drain(let id): self.slots[id].handle?.request(.draining)
             case .stop(let id):
                 if self.machine.stopFollowsFailure(id) {

@@ -23,7 +23,7 @@ package actor EngineRunner {
     }
 
     let logger: Logger
-    private(set) var metrics: EngineMetrics?
+    var metrics: EngineMetrics?
     /// The clock of the engine. Its time begins when the engine is created.
     nonisolated let clock: EngineClock
     nonisolated let workerLog: EngineLog

@@ -85,11 +85,7 @@ extension EngineMachine {
         }
         // During a shutdown there is no next attempt.
         guard self.state == .running else { return self.report(.failed, id, error: message) }
-        let random = self.random.nextUnit()
-        var delay = policy.delay(failures: failures, random: random)
-        if let requested = failure.retryAfter {
-            delay = policy.delay(atLeast: max(requested, policy.firstDelay), random: random)
-        }
+        let delay = policy.delay(after: failure, count: failures, random: self.random.nextUnit())
         self.backOff(id, for: delay, isFixed: failure.retryAfter != nil)
         self.report(.failed, id, error: message, retryIn: delay, isRepeated: isRepeated)
     }
@@ -169,6 +165,12 @@ extension RestartPolicy {
         let longest = min(seconds * (1 + self.jitter), limit)
         seconds = shortest + (longest - shortest) * random
         return seconds < limit ? .seconds(max(seconds, 0)) : self.maximumDelay
+    }
+
+    /// Returns the delay after `failure`, which is the last of `count` failures in a row.
+    func delay(after failure: MachineFailure, count: Int, random: Double) -> Duration {
+        guard let requested = failure.retryAfter else { return self.delay(failures: count, random: random) }
+        return self.delay(atLeast: max(requested, self.firstDelay), random: random)
     }
 
     /// Returns a random delay that is at least `shortest`. `jitter` determines how much longer it can be.

@@ -95,6 +95,7 @@ extension EngineMachine {
         let wasParked = self.nodes[id].hasOwnPark
         let parkReason = self.parkReasons[id]
         let replacement = self.pendingReplacements[id].take()
+        if replacement?.form != .periodic { self.forgetSchedule(of: id) }
         self.remove(id)
         guard let replacement else { return }
         self.add(replacement, isReplacement: true)

@@ -152,7 +152,9 @@ extension EngineMachine {
     /// dependents have ended.
     mutating func cancelAfterLoss(_ id: ManifoldID) {
         self.askToStop(id)
-        if case .stopping(_, let stop) = self.nodes[id].state, stop.progress == .requested { self.cancelSlowStop(id) }
+        guard case .stopping(_, let stop) = self.nodes[id].state, stop.progress == .requested else { return }
+        // A round gets no time to finish, so its cancellation is no fault of the worker.
+        if self.nodes[id].manifold?.form == .periodic { self.cancel(id) } else { self.cancelSlowStop(id) }
     }
 
     /// Calls `body` for each manifold whose worker uses the output of `id`.
@@ -390,6 +392,7 @@ extension EngineMachine {
     /// Restarts a manifold. The workers that use its output stop first. If the manifold has failed and waits for its
     /// next attempt, this attempt begins immediately. A parked manifold stays parked.
     mutating func bounce(_ id: ManifoldID) {
+        self.requestRound(of: id)
         switch self.nodes[id].hold {
         case .backingOff: self.setHold(id, nil)
         case .parkedByVerdict, .failedTooOften, .parkedOnRequest, nil: break

@@ -94,6 +94,7 @@ extension EngineMachine {
     mutating func removeInstallsOfEndedTenures() {
         while let tenure = self.endedTenures.popLast() {
             guard self.state == .running else { continue }
+            self.forgetDueSchedules()
             let ids = tenure.manifolds.compactMap { self.ids[$0] }.filter {
                 self.futureManifold($0, without: []) != nil
             }

@@ -118,8 +118,11 @@ extension EngineMachine {
         case (_, .worker(.finishedDraining)): self.stopWaitingForDrain(of: id)
         case (_, .worker(.needsTime(let time))): self.nodes[id].extendedUntil = self.now + time
         case (.running, .worker(.degraded(let reason))): self.setDegradation(of: id, to: reason)
+        case (.running(.ready), .worker(.awaitsRounds(let cadence))): self.awaitRounds(of: id, cadence)
+        case (.running(.ready), .timeout): self.beginRound(of: id)
+        case (_, .worker(.roundEnded(let failure))): self.roundEnded(of: id, failure)
         case (_, .worker(.warns(let problem))): self.report(.warning, id, reason: problem)
-        case (_, .worker), (_, .fail), (.running(.ready), .timeout): break
+        case (_, .worker), (_, .fail): break
         }
     }
 }

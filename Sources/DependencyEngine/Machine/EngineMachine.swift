@@ -51,6 +51,8 @@ package struct EngineMachine: Sendable {
     var endingWork: [ManifoldID: [ObjectIdentifier: String?]] = [:]
     /// The sum of `MachineNode.loanCount` over all nodes.
     var loanCount = 0
+    /// The schedules of the periodic manifolds, by their names.
+    var schedules: [String: Schedule] = [:]
     var repeatedJobs = RepeatedJobs()
     /// The tenures that have not ended.
     var tenures: [TenureID: Tenure] = [:]

@@ -61,6 +61,10 @@ package enum WorkerMessage: Sendable {
     indirect case needsTime(Duration)
     /// The worker sets the longest time between two of its heartbeats; see `WorkerContext.expectHeartbeats(within:)`.
     indirect case heartbeatLimit(Duration)
+    /// A periodic worker has started.
+    indirect case awaitsRounds(Cadence)
+    /// A round of a periodic worker has ended, with this failure if it has thrown an error.
+    indirect case roundEnded(MachineFailure?)
     /// The worker has failed, but continues until it is asked to stop.
     indirect case hasFailed(MachineFailure)
 }
@@ -157,6 +161,10 @@ package enum MachineAction: Sendable {
     case publish(ManifoldID)
     /// Remove the output of this manifold from its `OutputCell`, because other workers must no longer use it.
     case retract(ManifoldID)
+    /// Let a periodic worker do one round.
+    case beginRound(ManifoldID)
+    /// Update the metrics of a periodic worker.
+    case roundFailed(ManifoldID), lastRunIsKnown(ManifoldID)
     case drain(ManifoldID)
     case stop(ManifoldID)
     /// Cancel the start function, but not the worker that it may still return.

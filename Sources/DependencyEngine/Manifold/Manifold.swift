@@ -45,6 +45,8 @@ public struct Manifold: Sendable {
         case job
         /// The manifold is ready while it holds a permit.
         case permit
+        /// The worker does a round of work whenever the engine says so.
+        case periodic
     }
 
     /// The manifold's name, which is also the name of the resource that it provides.
@@ -225,7 +227,7 @@ extension Manifold {
         if let deadline = self.drainDeadline, deadline < .zero {
             return "its drain deadline of \(deadline) is negative"
         }
-        return self.liveness?.problem
+        return self.liveness?.problem ?? self.cadenceProblem
     }
 
     /// The prefix of the innermost block that contains the manifold, such as `tenants/north` for
@@ -245,6 +247,8 @@ extension Manifold {
         case (.job, _, .probed): "a job has no probe; use .liveness(.heartbeat(within:))"
         case (.permit, .started, _), (.permit, .probed, _), (.permit, _, .some):
             "it is ready as long as it is the holder; set the readiness and liveness of the workers that need it"
+        case (.periodic, .signalled(within: _), _), (.periodic, .probed, _), (.periodic, _, .probed):
+            "a periodic worker is ready at once, and has no probe; to limit a round, use .liveness(.heartbeat(within:))"
         case (.value, .signalled(within: _), _), (.value, _, .heartbeat):
             "a value cannot call ready() or heartbeat(); use a ready: closure, or Manifold.scoped"
         case (_, .probed, _), (_, _, .probed):

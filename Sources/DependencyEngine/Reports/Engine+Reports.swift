@@ -85,6 +85,7 @@ extension EngineRunner {
         let now = self.clock.elapsed
         var report = self.machine.makeReport(of: id, now: now)
         (report.label, report.stopError) = (self.machine.label(id), self.machine.nodes[id].stopError)
+        report.details = self.machine.roundDetails(of: id, now: now)
         report.unchangedForMilliseconds = self.machine.history[id].lastTransition.map {
             Int(max(now - $0, .zero).wholeMilliseconds)
         }
@@ -213,8 +214,11 @@ extension EngineRunner {
         }
         for index in report.manifolds.indices {
             let name = report.manifolds[index].name
-            report.manifolds[index].details = details[name]
-            if details[name] == nil { report.manifolds[index].detailsMissing = missing[name] }
+            if let own = details[name] {
+                report.manifolds[index].details = own
+            } else {
+                report.manifolds[index].detailsMissing = missing[name]
+            }
         }
         return report
     }

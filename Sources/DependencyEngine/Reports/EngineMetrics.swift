@@ -13,6 +13,7 @@ import CoreMetrics
 /// | `engine_abandoned` | counter | workers and start functions that did not end in time |
 /// | `engine_state` | meter | 1 for the current state, 0 for previous ones |
 /// | `engine_degraded` | meter | 1 while the worker is degraded, 0 afterwards |
+/// | `engine_last_success_timestamp_seconds` | meter | the Unix time of a periodic worker's last success, or 0 |
 /// | `engine_start_seconds` | timer | from the call of the start function until it returned a worker |
 /// | `engine_ready_seconds` | timer | from the call of the start function until the worker was ready |
 /// | `engine_stop_seconds` | timer | from the request to stop until the worker had ended |
@@ -43,6 +44,8 @@ struct EngineMetrics {
         var states: [ManifoldState: Meter] = [:]
         /// Nil until a worker is degraded, because most workers never are.
         var degraded: Meter?
+        /// Nil unless the worker is periodic.
+        var lastSuccess: Meter?
         var state = StateTracker()
         /// When the current start or stop began.
         var since = Duration.zero
@@ -111,6 +114,21 @@ struct EngineMetrics {
         self.manifolds[name] = handles
     }
 
+    func countFailedRound(of name: String) { self.manifolds[name]?.failures.increment() }
+
+    mutating func setLastSuccess(of name: String, to unixTime: Double) {
+        guard self.manifolds[name] != nil else { return }
+        let meter =
+            self.manifolds[name]?.lastSuccess
+            ?? Meter(
+                label: "engine_last_success_timestamp_seconds",
+                dimensions: [("manifold", name)],
+                factory: self.factory
+            )
+        meter.set(unixTime)
+        self.manifolds[name]?.lastSuccess = meter
+    }
+
     private func makeMeter(_ state: ManifoldState, _ name: String) -> Meter {
         Meter(
             label: "engine_state",
@@ -140,6 +158,7 @@ struct EngineMetrics {
         for counter in [handles.starts, handles.failures, handles.bounces, handles.abandoned] { counter.destroy() }
         for meter in handles.states.values { meter.destroy() }
         handles.degraded?.destroy()
+        handles.lastSuccess?.destroy()
         let timers = handles.timers
         self.timers[timers.name]?.userCount -= 1
         guard self.timers[timers.name]?.userCount == 0 else { return }

@@ -72,7 +72,8 @@ public struct ManifoldReport: Sendable, Hashable, Codable {
     public var standby: Bool { self.isStandby == true }
     /// Nil instead of false, so that the JSON of most manifolds omits the key.
     var isStandby: Bool?
-    /// What a `ReportingWorker` reports about itself. Only `Engine.detailedReport(within:)` asks for these details.
+    /// What a `ReportingWorker` reports about itself, or `last-run` and `next-run` of a periodic worker. Only
+    /// `Engine.detailedReport(within:)` has these details.
     public var details: [String: String]?
     /// Why `details` is missing, for example because the worker did not answer in time.
     public var detailsMissing: String?

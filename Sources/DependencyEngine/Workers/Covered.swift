@@ -9,12 +9,19 @@ protocol Covered: AnyObject, Sendable {
     var responsibleWorker: String? { get }
     /// False if this work only waits for other covered work, or for processes, which have their own rules.
     var isSwiftCode: Bool { get }
+    /// Whether this work gets no time to stop by itself after the loss of the permit.
+    var endsAtOnce: Bool { get }
 
     /// Asks the engine to cancel this work.
     func permitWasLost()
 }
 
+extension Covered {
+    var endsAtOnce: Bool { false }
+}
+
 extension WorkerHandle: Covered {
+    var endsAtOnce: Bool { self.manifold.form == .periodic }
     var title: String { "the worker \(self.log.manifold)" }
     var responsibleWorker: String? { self.log.manifold }
 

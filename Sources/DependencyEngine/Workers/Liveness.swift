@@ -2,8 +2,8 @@ import HoldfastUtilities
 
 /// How the engine finds out that a worker is stuck, although it has not ended.
 ///
-/// The engine checks a worker while it is ready, and a job while it works. It does not check during a shutdown. A
-/// worker that fails the check is stopped, and restarts as its `RestartPolicy` says.
+/// The engine checks a worker while it is ready, a job while it works, and a periodic worker during its rounds. It does
+/// not check during a shutdown. A worker that fails the check is stopped, and restarts as its `RestartPolicy` says.
 @nonexhaustive public enum Liveness: Sendable, Hashable {
     /// The engine keeps calling the manifold's `ready:` closure. The check fails if `failures` calls in a row throw an
     /// error or take longer than `every`.
@@ -108,6 +108,7 @@ extension EngineRunner {
         guard self.machine.state == .running, self.slots[worker.id].handle === worker,
             !self.machine.nodes[worker.id].isOff
         else { return nil }
+        if worker.manifold.form == .periodic { return self.machine.schedule(of: worker.id)?.roundBegan }
         let readySince = self.machine.nodes[worker.id].readySince
         guard worker.manifold.isJob else { return readySince }
         return readySince == nil ? self.machine.nodes[worker.id].changeBegan : nil

@@ -91,6 +91,8 @@ struct WorkerTasks: Sendable {
         /// The worker that the start function has returned. Nil before that, and after the worker has ended.
         var started: Manifold.StartedWorker?
         var hasCalledReady = false
+        /// Whether a periodic worker must begin a round.
+        var isRoundDue = false
         /// Begins the worker's graceful shutdown. Nil once it was called.
         var shutDown: (@Sendable () -> Void)?
         /// Sends a Unix signal to the worker's external program; see `WorkerContext.acceptSignals`.
@@ -121,6 +123,7 @@ struct WorkerTasks: Sendable {
     fileprivate struct Waiter {
         let id: UInt32
         let phase: Phase
+        let endsAtRound: Bool
         let continuation: UnsafeContinuation<Void, Never>
     }
 
@@ -147,11 +150,29 @@ struct WorkerTasks: Sendable {
         for waiter in others { waiter.continuation.resume() }
     }
 
+    /// Makes `nextRound` return true.
+    func beginRound() {
+        let id = self.state.withLock { state in
+            state.isRoundDue = true
+            return state.waiter?.endsAtRound == true
+                ? state.waiter?.id : state.moreWaiters.first(where: \.endsAtRound)?.id
+        }
+        id.flatMap(self.removeWaiter)?.continuation.resume()
+    }
+
+    /// Waits until a round is due. Returns false if the worker must end instead.
+    @inline(__always)
+    func nextRound() async -> Bool {
+        await self.wait(for: .stopping, endsAtRound: true)
+        return self.state.withLock { exchange(&$0.isRoundDue, with: false) && $0.phase != .stopping }
+            && !Task.isCancelled
+    }
+
     /// Returns when `phase` has begun, or when the current task is cancelled.
     ///
     /// Most workers wait here. With inlining, their tasks need less memory.
     @inline(__always)
-    func wait(for phase: Phase) async {
+    func wait(for phase: Phase, endsAtRound: Bool = false) async {
         let id = self.state.withLock { state -> UInt32? in
             guard state.phase < phase else { return nil }
             state.lastWaiter &+= 1
@@ -163,8 +184,10 @@ struct WorkerTasks: Sendable {
                 let mustWait = self.state.withLock { state -> Bool in
                     // If the task is cancelled after this check, the cancellation handler finds the stored waiter and
                     // resumes the task.
-                    guard state.phase < phase, !Task.isCancelled else { return false }
-                    let waiter = Waiter(id: id, phase: phase, continuation: continuation)
+                    guard state.phase < phase, !Task.isCancelled, !(endsAtRound && state.isRoundDue) else {
+                        return false
+                    }
+                    let waiter = Waiter(id: id, phase: phase, endsAtRound: endsAtRound, continuation: continuation)
                     if state.waiter == nil { state.waiter = waiter } else { state.moreWaiters.append(waiter) }
                     return true
                 }

@@ -85,6 +85,8 @@ public struct WorkerContext: Sendable {
     private let declaration: SharedManifold?
     let send: @Sendable (WorkerMessage) -> Void
 
+    var classify: (@Sendable (any Error) -> Verdict?)? { self.declaration?.classify }
+
     init(
         log: WorkerLog,
         logger: Logger,
@@ -154,7 +156,7 @@ public struct WorkerContext: Sendable {
                 do {
                     return try await body()
                 } catch let error where state.phase >= phase || error is CancellationError && Task.isCancelled {
-                    try ignoreAfterCancellation(error, classify: self.declaration?.classify, logger: self.logger)
+                    try ignoreAfterCancellation(error, classify: self.classify, logger: self.logger)
                     return nil
                 }
             }
@@ -259,7 +261,7 @@ extension WorkerContext {
 
     /// Makes the engine stop the worker, and react as if it had thrown `error`.
     func fail(with error: any Error) {
-        self.send(.hasFailed(MachineFailure(error, classify: self.declaration?.classify)))
+        self.send(.hasFailed(MachineFailure(error, classify: self.classify)))
     }
 
     /// Reports that the work of a job is done, and provides its result to other manifolds.

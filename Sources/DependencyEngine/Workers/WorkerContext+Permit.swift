@@ -35,7 +35,9 @@ extension WorkerContext {
     private func stopWorkers(atEndOf coverage: Coverage) async throws {
         try await coverage.permit.untilRequested()
         self.bounce(coverage.permit.endReason)
-        try await self.clock.sleep(for: coverage.permit.untilLost())
+        let timeToStop = try await coverage.permit.untilLost()
+        for user in coverage.users where user.endsAtOnce { user.permitWasLost() }
+        try await self.clock.sleep(for: timeToStop)
         for user in coverage.users { user.permitWasLost() }
         guard let time = coverage.permit.timeAfterCancellation else { return }
         while !coverage.users.isEmpty {

@@ -53,10 +53,10 @@ package struct AgentStatusCommand<Address: EngineAddress>: AsyncParsableCommand 
     }
 
     private static func details(of worker: WorkerList.Worker) -> String {
-        if let reason = worker.reason { return reason }
+        if let reason = worker.reason, worker.details?["next-run"] == nil { return reason }
         let reported = (worker.details ?? [:]).filter { $0.key != "pid" }.map { $0 == "status" ? $1 : "\($0) \($1)" }
             .sorted()
         let failure = worker.lastError.map { "last failure: \($0)" }
-        return (reported + [worker.detailsMissing, failure].compactMap(\.self)).joined(separator: "; ")
+        return (reported + [worker.detailsMissing, worker.reason ?? failure].compactMap(\.self)).joined(separator: "; ")
     }
 }

@@ -105,7 +105,8 @@ struct MachineRig {
             case .abandon(let id): self.line("abandon", id)
             case .cancelLoans(let id): self.line("cancel loans of", id)
             case .abandonLoans(let id): self.line("abandon loans of", id)
-            case .ended, .obstacle, .stopsBegan: break
+            case .beginRound(let id): self.line("round of", id)
+            case .ended, .obstacle, .stopsBegan, .roundFailed, .lastRunIsKnown: break
             case .event(let event): self.events.append(self.machine.engineEvent(from: event))
             case .finished(let outcome):
                 #expect(self.outcome == nil, "the engine has ended twice")

@@ -44,6 +44,7 @@ extension RandomWorld {
             // Some manifolds are jobs, as `Manifold.job` declares them.
             isJob: isSignalled && self.chance(0.5)
         )
+        if !isSignalled, self.chance(0.2) { manifold.form = .periodic }
         manifold.needsEngine = self.chance(0.15)
         // These inputs accept each type of output.
         manifold.edges = manifold.edges.map {
@@ -73,6 +74,15 @@ extension RandomWorld {
             _ = machine.apply(plan, now: now)
             return machine.takeActions()
         }
+    }
+
+    mutating func randomCadence() -> Cadence {
+        let lastRun = self.chance(0.3) ? self.now + .seconds(self.random.nextUnit() * 60 - 50) : nil
+        return Cadence(
+            interval: .seconds(self.chance(0.5) ? 5 : 40),
+            jitter: .seconds(self.chance(0.5) ? 0 : 5),
+            lastRun: lastRun
+        )
     }
 
     private mutating func randomPolicy() -> RestartPolicy {

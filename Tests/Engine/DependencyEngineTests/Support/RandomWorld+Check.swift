@@ -145,6 +145,12 @@ extension RandomWorld {
         if !node.hasInstance && node.inputs.contains(where: \.isInUse) {
             self.violation("\(node.name) does not run, but uses inputs")
         }
+        if node.isReady, let schedule = self.machine.schedule(of: id), self.machine.state == .running,
+            node.stateTimer == nil, self.instances[Key(id: id, generation: node.generation)]?.isInRound == false,
+            node.readySince != self.now
+        {
+            self.violation("\(node.name) waits for no round, although one is due at \(schedule.due)")
+        }
         let hasInputs = self.machine.hasRequiredInputs(id)
         if self.machine.state == .running && node.mayStart && hasInputs && node.settleTimer == nil {
             self.violation("\(node.name) could start, but does not")

@@ -13,7 +13,7 @@ struct RandomWorld {
     /// What a simulated worker or start function does next.
     enum Event {
         case startReturns, startThrows(any Error), signals, drains, ends((any Error)?), asksForBounce, waits,
-            endsStandby, lends, loanEnds
+            endsStandby, lends, loanEnds, roundEnds
     }
 
     struct Instance {
@@ -23,6 +23,7 @@ struct RandomWorld {
         var stopRequests = 0
         var isAbandoned = false
         var wasReady = false
+        var isInRound = false
         /// Whether this instance depends on a lease that is about to expire.
         var hasLostLease = false
         /// The versions of the settings that this instance uses, directly or through its required inputs.
@@ -130,7 +131,9 @@ struct RandomWorld {
             guard !instance.isRunning else { return }
             self.instances[key]?.isRunning = true
             if instance.stopRequests > 0, !instance.isDeaf { self.schedule(key, .ends(nil)) }
-            let isStandby = self.chance(0.1)
+            let isCurrent = self.machine.isCurrent(key.id, key.generation)
+            let isPeriodic = isCurrent && self.machine.nodes[key.id].manifold?.form == .periodic
+            let isStandby = self.chance(0.1) && !isPeriodic
             self.schedule(key, isStandby ? .endsStandby : .signals)
             if self.chance(0.2) { self.schedule(key, .waits) }
             while !self.isHealed && self.chance(0.3) { self.schedule(key, .lends, within: .seconds(10)) }
@@ -139,6 +142,14 @@ struct RandomWorld {
                 self.schedule(key, .ends(self.randomError()), within: .seconds(20))
             }
             self.send(isStandby ? .standby : .started(output: nil), from: key)
+            if isPeriodic { self.send(.awaitsRounds(self.randomCadence()), from: key) }
+        case .roundEnds:
+            self.instances[key]?.isInRound = false
+            let failure = !self.isHealed && self.chance(0.3) ? self.classified(self.randomError()) : nil
+            if failure?.kind == .fatal, self.machine.isCurrent(key.id, key.generation) {
+                self.fatalErrors.append(key.id)
+            }
+            self.send(.roundEnded(failure), from: key)
         case .endsStandby:
             self.schedule(key, .signals)
             self.send(.started(output: nil), from: key)
@@ -218,8 +229,9 @@ struct RandomWorld {
                 if self.outcome != nil { self.violation("the engine ends twice") }
                 self.outcome = outcome
             case .publish(let id): self.instances[self.key(id)]?.wasReady = true
+            case .beginRound(let id): self.beginRound(self.key(id))
             case .abandonLoans(let id): self.loans[self.key(id)] = nil
-            case .retract, .ended, .obstacle, .event, .cancelLoans, .stopsBegan: break
+            case .retract, .ended, .obstacle, .event, .cancelLoans, .stopsBegan, .roundFailed, .lastRunIsKnown: break
             }
         }
     }
@@ -244,6 +256,15 @@ struct RandomWorld {
         } else if !isDeaf || self.chance(0.5) {
             self.schedule(key, .startReturns)
         }
+    }
+
+    private mutating func beginRound(_ key: Key) {
+        if self.instances[key]?.isInRound != false { self.violation("a round overlaps another, or has no worker") }
+        if self.instances[key]?.stopRequests != 0 || self.machine.state != .running {
+            self.violation("a round begins during a stop")
+        }
+        self.instances[key]?.isInRound = true
+        self.schedule(key, .roundEnds, within: .seconds(self.chance(0.8) ? 1 : 30))
     }
 
     private mutating func stop(_ key: Key) {

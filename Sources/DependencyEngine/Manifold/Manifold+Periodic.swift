@@ -1,0 +1,122 @@
+import HoldfastUtilities
+
+#if canImport(FoundationEssentials)
+    public import FoundationEssentials
+#else
+    public import Foundation
+#endif
+
+extension Manifold {
+    /// Declares a worker that does some work at a fixed rate. One call of `work` is a *round*.
+    ///
+    /// ```swift
+    /// Manifold.periodic("cleaner", every: .seconds(60), needs: .database) { try await $0.deleteExpiredSessions() }
+    /// ```
+    ///
+    /// Rounds never overlap, and missed rounds are skipped. The worker keeps the time of its next round when it
+    /// restarts, but `Engine.bounce(_:)` begins a round at once. If `work` throws an error, the worker is degraded, and
+    /// tries again as its `RestartPolicy` says.
+    ///
+    /// A stop lets the round finish within the worker's time to stop. The loss of a lease cancels the round at once.
+    ///
+    /// - Parameters:
+    ///   - name: The name of the manifold.
+    ///   - interval: The time from the beginning of one round to that of the next. It must be at least 1 ms.
+    ///   - jitter: Each round, also the first, is delayed at random by up to this time. It must not exceed `interval`.
+    ///   - input: What the manifold needs. Each input becomes an argument of both closures.
+    ///   - work: Does one round.
+    ///   - lastRun: Reads from your storage when a round has last succeeded, in any process. It is called at each start
+    ///     of the worker. If no earlier round is known, the first round begins at once.
+    ///   - fileID: The file of the declaration, which error messages show. Do not pass this argument.
+    ///   - line: The line of the declaration, which error messages show. Do not pass this argument.
+    public static func periodic<each I: Input>(
+        _ name: String,
+        every interval: Duration,
+        jitter: Duration = .zero,
+        needs input: repeat each I,
+        work: @escaping @Sendable @concurrent (repeat (each I).Received) async throws -> Void,
+        lastRun: (@Sendable @concurrent (repeat (each I).Received) async throws -> Date?)? = nil,
+        fileID: StaticString = #fileID,
+        line: UInt = #line
+    ) -> Manifold {
+        .periodic(
+            name,
+            every: Setting(interval),
+            jitter: jitter,
+            needs: repeat each input,
+            work: work,
+            lastRun: lastRun,
+            fileID: fileID,
+            line: line
+        )
+    }
+
+    /// Declares a periodic worker whose interval is a setting, so that a reload can change it.
+    ///
+    /// The parameters have the same meaning as for a constant interval.
+    public static func periodic<each I: Input>(
+        _ name: String,
+        every interval: Setting<Duration>,
+        jitter: Duration = .zero,
+        needs input: repeat each I,
+        work: @escaping @Sendable @concurrent (repeat (each I).Received) async throws -> Void,
+        lastRun: (@Sendable @concurrent (repeat (each I).Received) async throws -> Date?)? = nil,
+        fileID: StaticString = #fileID,
+        line: UInt = #line
+    ) -> Manifold {
+        var manifold = Manifold(
+            Resource<Void>(name),
+            site: "\(fileID):\(line)",
+            edges: Self.edges(interval, Setting(jitter)) + Self.edges(repeat each input),
+            isProbed: false,
+            start: { values in
+                let received = (repeat try (each input).received(from: values))
+                var date: Date?
+                if let lastRun { date = try await lastRun(repeat each received) }
+                let cadence = Cadence(
+                    interval: try interval.received(from: values),
+                    jitter: jitter,
+                    lastRun: date.map { values.worker.engine.clock.offset(ofUnixTime: $0.timeIntervalSince1970) }
+                )
+                let worker = PeriodicWorker(cadence: cadence) { try await work(repeat each received) }
+                return StartedWorker(worker: worker, output: { TypedOutput(()) })
+            }
+        )
+        manifold.form = .periodic
+        return manifold
+    }
+
+    /// Describes why the interval or the jitter of a periodic worker is not valid. They are its first two settings.
+    var cadenceProblem: String? {
+        guard self.form == .periodic, let interval = self.settings.first?.value as? Duration,
+            let jitter = self.settings.dropFirst().first?.value as? Duration
+        else { return nil }
+        return Cadence(interval: interval, jitter: jitter).problem
+    }
+}
+
+/// Does a round whenever the engine says so. `EngineMachine+Rounds.swift` has the rules.
+private struct PeriodicWorker: Worker {
+    let cadence: Cadence
+    let work: @Sendable () async throws -> Void
+
+    func run(_ context: WorkerContext) async throws {
+        // A reload can change the interval without another check of the declaration.
+        if let problem = self.cadence.problem { throw TextError(description: problem) }
+        context.send(.awaitsRounds(self.cadence))
+        while await context.stop.state.nextRound() { try await self.round(context) }
+    }
+
+    // This method is not inlined, so that the task of a waiting worker stays small.
+    @inline(never)
+    private func round(_ context: WorkerContext) async throws {
+        do {
+            try await self.work()
+            context.send(.roundEnded(nil))
+        } catch let error where Task.isCancelled {
+            try ignoreAfterCancellation(error, classify: context.classify, logger: context.logger)
+        } catch {
+            context.send(.roundEnded(MachineFailure(error, classify: context.classify)))
+        }
+    }
+}
