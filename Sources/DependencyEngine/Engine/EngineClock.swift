@@ -27,6 +27,8 @@ public struct EngineClock: Clock {
 
     /// Whether this clock shows real time. If not, it is the clock of a test.
     package let isReal: Bool
+    /// Whether the engine itself sleeps with this copy of the clock.
+    private var isTimer = false
     private let unixTimeAtCreation = currentUnixTime
     private let readTime: @Sendable () -> Duration
     private let sleepOfTest: @Sendable (_ until: Duration) async throws -> Void
@@ -72,7 +74,7 @@ public struct EngineClock: Clock {
 
     /// Returns when the clock has reached `deadline`. Throws `CancellationError` if the current task is cancelled.
     public func sleep(until deadline: Instant, tolerance: Duration? = nil) async throws {
-        guard self.isReal else { return try await self.sleepOfTest(min(deadline.offset, .longestDelay)) }
+        guard self.isReal else { return try await self.sleepInTest(until: deadline.offset) }
         try Task.checkCancellation()
         while self.elapsed < deadline.offset {
             let (end, wakeUp) = StopSignal.standalone()
@@ -82,6 +84,20 @@ public struct EngineClock: Clock {
             await end.wait()
             try Task.checkCancellation()
         }
+    }
+
+    @inline(never)
+    private func sleepInTest(until deadline: Duration) async throws {
+        try await SleepingTask.$isTimer.withValue(self.isTimer) {
+            try await self.sleepOfTest(min(deadline, .longestDelay))
+        }
+    }
+
+    /// A copy for the engine's own sleeps, which a test clock does not count as sleepers.
+    var forTimers: EngineClock {
+        var copy = self
+        copy.isTimer = true
+        return copy
     }
 
     /// Calls `body` when `deadline` has passed. `body` must not block.

@@ -72,12 +72,14 @@ package actor EngineRunner {
     ) {
         self.logger = logger
         self.metrics = metrics.map { EngineMetrics($0) }
+        let steppingClock = clock as? any SteppingClock
         let clock = EngineClock(clock)
         self.clock = clock
         self.workerLog = EngineLog(logger, configuration, clock: clock)
         self.testWaitLimit = clock.isReal ? nil : .seconds(45)
         self.wording = wording
         self.machine = EngineMachine(configuration: configuration, wording: wording)
+        steppingClock?.addEngine { [weak self] in await self?.wakefulness(excusing: $0) }
     }
 
     func run() async throws {
@@ -160,6 +162,8 @@ extension EngineRunner {
     nonisolated func post(_ message: EngineMessage) {
         if self.mailbox.append(message) { self.scheduleTurn() }
     }
+
+    var hasMessages: Bool { !self.mailbox.isIdle }
 
     private nonisolated func scheduleTurn() {
         self.onThread { $0.processMailbox() }

@@ -23,6 +23,8 @@ final class Mailbox: Sendable {
         }
     }
 
+    var isIdle: Bool { self.state.withLock { !$0.isTurnScheduled } }
+
     /// Moves all messages into `messages`, which must be empty. The mailbox keeps the empty array and its memory for
     /// the next messages.
     func takeAll(into messages: inout [EngineMessage]) {

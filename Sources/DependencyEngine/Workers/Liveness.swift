@@ -69,7 +69,7 @@ extension WorkerHandle {
     }
 
     private func missedHeartbeat(within limit: Duration) async throws -> String {
-        let clock = self.engine.clock
+        let clock = self.engine.clock.forTimers
         let begin = clock.elapsed
         while true {
             let start = await self.engine.livenessStart(of: self) ?? clock.elapsed
@@ -84,7 +84,8 @@ extension WorkerHandle {
     private func failedProbe(of started: Manifold.StartedWorker, every interval: Duration, failures: Int) async throws
         -> String
     {
-        try await ProbeRules.waitUntilStuck(every: interval, failures: failures, clock: self.engine.clock) { limit in
+        let clock = self.engine.clock.forTimers
+        return try await ProbeRules.waitUntilStuck(every: interval, failures: failures, clock: clock) { limit in
             let isChecked = await self.engine.livenessStart(of: self) != nil
             // Run the probe in its own task and do not await that task, because the probe may be stuck like its worker.
             // The result stays a time-out unless the probe returns within `limit`.
@@ -96,7 +97,7 @@ extension WorkerHandle {
                 } catch let failure { error.withLock { $0 = failure } }
             }
             defer { self.cancelLater(call) }
-            try await self.engine.clock.sleep(for: limit)
+            try await clock.sleep(for: limit)
             return isChecked ? error.withLock { $0 }?.readableText : nil
         }
     }

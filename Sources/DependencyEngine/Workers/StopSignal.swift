@@ -18,7 +18,9 @@ public struct StopSignal: Sendable {
 
     /// Returns when the worker is asked to end, or when the current task is cancelled.
     public func wait() async {
+        self.state.countAwake(-1)
         await self.state.wait(for: .stopping)
+        self.state.countAwake(1)
     }
 
     /// Returns when the worker is asked to drain or to end, or when the current task is cancelled.
@@ -93,6 +95,7 @@ struct WorkerTasks: Sendable {
         var hasCalledReady = false
         /// Whether a periodic worker must begin a round.
         var isRoundDue = false
+        var awake = AwakeTasks()
         /// Begins the worker's graceful shutdown. Nil once it was called.
         var shutDown: (@Sendable () -> Void)?
         /// Sends a Unix signal to the worker's external program; see `WorkerContext.acceptSignals`.
@@ -163,7 +166,9 @@ struct WorkerTasks: Sendable {
     /// Waits until a round is due. Returns false if the worker must end instead.
     @inline(__always)
     func nextRound() async -> Bool {
+        self.countAwake(-1)
         await self.wait(for: .stopping, endsAtRound: true)
+        self.countAwake(1)
         return self.state.withLock { exchange(&$0.isRoundDue, with: false) && $0.phase != .stopping }
             && !Task.isCancelled
     }

@@ -37,11 +37,11 @@ extension WorkerContext {
         self.bounce(coverage.permit.endReason)
         let timeToStop = try await coverage.permit.untilLost()
         for user in coverage.users where user.endsAtOnce { user.permitWasLost() }
-        try await self.clock.sleep(for: timeToStop)
+        try await self.clock.forTimers.sleep(for: timeToStop)
         for user in coverage.users { user.permitWasLost() }
         guard let time = coverage.permit.timeAfterCancellation else { return }
         while !coverage.users.isEmpty {
-            try await self.clock.sleep(for: time)
+            try await self.clock.forTimers.sleep(for: time)
             guard let user = coverage.users.filter(\.isSwiftCode).min(by: { $0.title < $1.title }) else { continue }
             let problem =
                 "\(coverage.permit.endReason), and \(user.title) still runs \(time) after its cancellation: make it end when its task is cancelled"

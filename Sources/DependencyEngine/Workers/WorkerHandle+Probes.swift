@@ -26,12 +26,14 @@ extension WorkerHandle {
     func startChecks(_ started: Manifold.StartedWorker) {
         let pause: Duration? = if case .probed(let pause, _) = self.readiness { pause } else { nil }
         guard pause != nil || self.liveness != nil else { return }
+        self.tasks.countAwake(1, isCheck: true)
         // This task is not detached, so that it inherits the worker's logger as `Logger.current`.
         let task = Task(executorPreference: ProbeExecutor(self)) {
             if let pause, let probe = started.probe {
                 await self.callUntilReady(probe, every: max(pause, Self.shortestPause), output: started.output)
             }
             await self.checkLiveness(of: started)
+            self.tasks.countAwake(-1, isCheck: true)
         }
         let isNeeded = self.tasks.state.withLock { state -> Bool in
             guard state.stage == .worker, state.phase != .stopping else { return false }
@@ -46,7 +48,11 @@ extension WorkerHandle {
         let own = self.tasks.state.withLock { $0.ownCoverage }.map { (coverage: $0, probe: HolderProbe(of: self)) }
         // Add the call before the check, so that a holder that stops after the check waits for it.
         if let own { own.coverage.add(own.probe) }
-        let end = { @Sendable in if let own { own.coverage.remove(own.probe) } }
+        self.tasks.countAwake(1, isCheck: true)
+        let end = { @Sendable in
+            if let own { own.coverage.remove(own.probe) }
+            self.tasks.countAwake(-1, isCheck: true)
+        }
         guard self.tasks.phase != .stopping,
             let task = self.startActivity(
                 on: ProbeExecutor(self),
@@ -74,7 +80,7 @@ extension WorkerHandle {
         output: @Sendable () -> any Output
     ) async {
         var lastText: String?
-        try? await ProbeRules.waitUntilReady(every: pause, clock: self.engine.clock) { limit in
+        try? await ProbeRules.waitUntilReady(every: pause, clock: self.engine.clock.forTimers) { limit in
             do { try await self.call(probe, within: limit) } catch {
                 try Task.checkCancellation()
                 // If the same error is repeated, report it only once.
