@@ -2,14 +2,14 @@ extension HeldLease {
     /// Creates a lease without a cluster, for a test of the code that holds it.
     ///
     /// The lease stays safe until it is released, or until the test calls `lose`, which acts like a forced revoke. Its
-    /// `grace` is ten seconds. `lose` can be called from any thread.
+    /// duration is 30 s, and its `grace` is 10 s. `lose` can be called from any thread.
     public static func standalone(_ lease: Lease = "test", holder: String = "test", token: UInt64 = 1) -> (
         held: HeldLease, lose: @Sendable () -> Void
     ) {
         let held = HeldLease(
-            ClaimRequest(lease, holder: holder, for: Self.standaloneDuration),
+            ClaimRequest(lease, holder: holder, for: .seconds(30)),
             token: token,
-            Status(safeUntil: .now + Self.standaloneDuration, sessionVersion: 0),
+            Status(safeUntil: .now + .seconds(365 * 86_400), sessionVersion: 0),
             grace: .seconds(10),
             context: .withoutClient,
             stopExtending: {},
@@ -17,6 +17,4 @@ extension HeldLease {
         )
         return (held, { held.end(because: "the test has ended it") })
     }
-
-    private static let standaloneDuration = Duration.seconds(365 * 86_400)
 }

@@ -44,6 +44,8 @@ public final class HeldLease: Sendable {
     /// The time that the program has to stop its work. If the lease cannot be extended, `untilLost()` returns this long
     /// before `safeUntil`.
     public let grace: Duration
+    /// The duration for which the lease, or its session, is claimed and extended.
+    package let duration: Duration
     private let state: Locked<State>
     private let context: HoldingContext
     /// Revokes the lease. The duration is the longest time to wait for the revoke.
@@ -65,6 +67,7 @@ public final class HeldLease: Sendable {
         self.instance = claim.instance ?? ""
         self.token = token
         self.grace = grace
+        self.duration = claim.duration
         self.state = Locked(State(status: status))
         self.context = context
         self.revoke = revoke

@@ -68,6 +68,7 @@ extension EngineMachine {
         willRetry: Bool = false
     ) {
         let generation = self.nodes[id].generation
+        self.leaderChecks.noteChange(now: self.now)
         if kind.isTransition {
             self.history.record(
                 .init(at: self.now, manifold: id, generation: generation, kind: kind, willRetry: willRetry)

@@ -61,6 +61,7 @@ extension EngineMachine {
         }
         self.nodes[id].failures.inARow += 1
         self.nodes[id].failures.total += 1
+        self.nodes[id].failures.lastAt = self.now
         let isRepeated = self.nodes[id].failures.lastError == message
         self.nodes[id].failures.lastError = message
         let failures = self.nodes[id].failures.inARow

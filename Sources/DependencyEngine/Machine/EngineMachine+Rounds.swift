@@ -100,6 +100,7 @@ extension EngineMachine {
                 self.nodes[id].failures.forgetLatest()
                 self.setDegradation(of: id, to: nil)
             }
+            self.noteWork(of: id)
             schedule.succeed(now: self.now, random: self.random.nextUnit())
             return self.keep(schedule, of: id, hasFailed: false)
         }
@@ -127,6 +128,7 @@ extension EngineMachine {
         schedule.nextRound = self.now + delay
         if failure.retryAfter != nil { schedule.notBefore = schedule.nextRound }
         self.nodes[id].failures.total += 1
+        self.nodes[id].failures.lastAt = self.now
         self.nodes[id].failures.lastError = failure.message
         self.report(.warning, id, reason: "has failed a round", error: failure.message, retryIn: delay)
         self.degradeAfterFailedRound(id)

@@ -306,7 +306,7 @@ extension EngineMachine {
     /// has exited with 0 after a batch of work does not count as failed. It is recognized by its number of failures in
     /// a row (`inARow`), which is 0.
     func stopFollowsFailure(_ id: ManifoldID) -> Bool {
-        guard self.fatalErrors.isEmpty else { return true }
+        guard self.fatalErrors.isEmpty, !self.nodes[id].hasSteppedDown else { return true }
         guard case .stopping(_, let stop) = self.nodes[id].state else { return false }
         return (stop.reason == .failed || stop.reason == .readyTooSlow) && self.nodes[id].failures.inARow > 0
     }

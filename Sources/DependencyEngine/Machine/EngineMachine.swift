@@ -59,6 +59,7 @@ package struct EngineMachine: Sendable {
     var lastTenure = 0
     /// The tenures that have ended since the last call of `removeInstallsOfEndedTenures()`.
     var endedTenures: [Tenure] = []
+    var leaderChecks = LeaderChecks()
     var shutdown = ShutdownProgress()
     /// The errors that end the engine, in the order in which they occurred.
     var fatalErrors: [FatalError] = []
@@ -170,6 +171,7 @@ extension EngineMachine {
         var next = self.timers.nextTime
         if let at = self.shutdown.nextDeadline, at < next ?? .longestDelay { next = at }
         if let at = self.missingNamesCheckAt, at < next ?? .longestDelay { next = at }
+        if let at = self.leaderChecks.nextCheck, at < next ?? .longestDelay { next = at }
         return next
     }
 
@@ -177,6 +179,10 @@ extension EngineMachine {
         while let deadline = self.nextDeadline(), deadline <= self.now {
             if self.missingNamesCheckAt == deadline {
                 self.warnAboutMissingNames()
+                continue
+            }
+            if self.leaderChecks.nextCheck == deadline {
+                self.checkLeaders()
                 continue
             }
             guard let timer = self.timers.first, timer.time == deadline else {

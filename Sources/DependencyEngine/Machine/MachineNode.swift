@@ -121,6 +121,8 @@ package struct MachineNode: Sendable {
     var installTenures: [TenureID] = []
     /// The tenure of the permit that the running worker holds itself.
     var ownTenure: TenureID?
+    /// Whether the latest worker gives up its permit because the work under it has failed.
+    var hasSteppedDown = false
     /// Whether the manifold is removed or replaced as soon as its worker has ended.
     var isBeingRemoved = false
     /// Whether the manifold was parked individually, and not only through its prefix. If so, it stays parked when the
@@ -179,6 +181,8 @@ struct FailureCounts: Sendable {
     /// How often in a row the manifold itself has asked for a restart shortly after the previous time. See
     /// `EngineMachine.delayAfterBounce`.
     var quickBounces = 0
+    /// When the latest failure occurred.
+    var lastAt = Duration.zero
     var lastBounceAt: Duration?
     var lastDelay = Duration.zero
     var lastError: String?
