@@ -70,6 +70,10 @@ extension EngineRunner {
         self.machine.ids[name].flatMap { self.machine.nodes[$0].manifold }?.isQuarantinable == true
     }
 
+    package func isOutermost(_ name: String) -> Bool {
+        self.machine.ids[name].flatMap { self.machine.nodes[$0].manifold }?.isOutermost == true
+    }
+
     /// Returns the names that `request` adds to, or removes from, the agent's saved list of parked workers and
     /// prefixes. Throws the error that the request itself would throw.
     ///

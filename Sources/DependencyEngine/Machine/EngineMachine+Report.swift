@@ -182,6 +182,7 @@ extension EngineMachine {
             return "waits for " + missing.map { self.nodes[$0.provider].name }.abbreviated()
         }
         if self.nodes[id].userCount > 0 || self.nodes[id].loanCount > 0 { return self.waitingForUsersText(id) }
+        if self.waitsForFirstStarts(id) { return "waits a few seconds for the start of the outermost workers" }
         if !self.hasRequiredInputs(id) {
             return "waits for the \(self.wording.nouns.worker)s of the old declarations to end"
         }

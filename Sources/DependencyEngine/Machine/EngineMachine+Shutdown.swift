@@ -12,6 +12,9 @@ struct ShutdownProgress: Sendable {
     /// When the shutdown stops waiting for workers to finish their current work. Nil before this wait has begun, and
     /// after it has ended.
     var drainEndsAt: Duration?
+    /// The manifolds that stop after all others; see `Manifold.outermost()`.
+    var last: Set<ManifoldID> = []
+    var isStoppingLast = false
     /// Whether workers are cancelled as soon as they are asked to stop.
     var isForced = false
     /// When a forced shutdown stops waiting for the remaining workers.
@@ -33,6 +36,7 @@ extension EngineMachine {
         case .idle, .running:
             self.state = .stopping
             self.shutdown.isDraining = true
+            self.shutdown.last = self.outermostWithInputs
             self.missingNamesCheckAt = nil
             self.reportEngineState(reason)
             if kind == .graceful { self.beginGracefulShutdown() } else { self.forceShutdown() }
@@ -82,7 +86,7 @@ extension EngineMachine {
         // Ask the workers to drain in reverse order of installation. Most manifolds are installed after their
         // providers, so this order usually reaches a worker before its providers.
         for id in self.nodes.indices.reversed() {
-            guard case .running(let phase) = self.nodes[id].state else { continue }
+            guard case .running(let phase) = self.nodes[id].state, !self.shutdown.last.contains(id) else { continue }
             self.actions.append(.drain(id))
             guard phase != .starting, let deadline = self.nodes[id].manifold?.drainDeadline else { continue }
             self.shutdown.drainingManifolds.insert(id)
@@ -108,7 +112,7 @@ extension EngineMachine {
         for id in self.nodes.indices where !self.nodes[id].hasInstance { self.endSettling(id) }
         // Order the earlier stops again, so that they belong to the same `StopGroups` group as all others.
         self.newStops += self.nodes.indices.filter { self.nodes[$0].isStopping }
-        for id in self.nodes.indices { self.requestStop(id, .shutdown) }
+        for id in self.nodes.indices where !self.shutdown.last.contains(id) { self.requestStop(id, .shutdown) }
     }
 
     /// Records for each remaining worker that it did not stop cleanly. Called when the shutdown is forced, which takes
@@ -133,6 +137,7 @@ extension EngineMachine {
         }
         self.shutdown.abandonsAllAt = self.now + limit
         self.stopAll()
+        self.stopLast()
         for id in self.nodes.indices { self.cancelLoans(of: id) }
         // In a forced shutdown, a provider does not wait for the end of workers that only have a deferred handle to it.
         for id in self.nodes.indices { self.makeStopUrgent(id) }

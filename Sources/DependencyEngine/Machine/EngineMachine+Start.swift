@@ -8,7 +8,7 @@ extension EngineMachine {
     ///
     /// - Parameter hasSettled: Whether the manifold has already waited for the settle window.
     mutating func startIfPossible(_ id: ManifoldID, hasSettled: Bool = false) {
-        guard self.state == .running, self.nodes[id].mayStart else { return }
+        guard self.state == .running, self.nodes[id].mayStart, !self.waitsForFirstStarts(id) else { return }
         let isSettling = self.nodes[id].settleTimer != nil
         if isSettling, self.mustFinishSettleWindow(id) { return }
         if let index = self.delayingInput(of: id, includingExpected: isSettling) {

@@ -42,6 +42,8 @@ extension EngineMachine {
         case .worker: break
         }
         self.removeInstallsOfEndedTenures()
+        self.endFirstStartsIfDone()
+        self.stopLastIfAlone()
         self.orderStops()
         self.finishIfDone()
         if self.movingCount == 0 { self.history.noteSettled(now: self.now) }

@@ -59,6 +59,8 @@ package struct EngineMachine: Sendable {
     var lastTenure = 0
     /// The tenures that have ended since the last call of `removeInstallsOfEndedTenures()`.
     var endedTenures: [Tenure] = []
+    /// Nil unless the other workers wait for the start of the outermost ones.
+    var firstStarts: FirstStarts?
     var leaderChecks = LeaderChecks()
     var shutdown = ShutdownProgress()
     /// The errors that end the engine, in the order in which they occurred.
@@ -96,7 +98,7 @@ package struct EngineMachine: Sendable {
     /// Whether no start function is running, no worker is stopping, and no manifold waits for more changes of its
     /// optional inputs. Some manifolds may still not be ready, for example because their next attempt after a failure
     /// is delayed. False before the engine runs.
-    var isSettled: Bool { self.state != .idle && self.movingCount == 0 }
+    var isSettled: Bool { self.state != .idle && self.movingCount == 0 && self.firstStarts == nil }
 
     /// Whether the start function or worker of this generation runs. False if it was abandoned.
     func isCurrent(_ id: ManifoldID, _ generation: Int) -> Bool {
@@ -110,6 +112,7 @@ package struct EngineMachine: Sendable {
         self.state = .running
         self.history.noteRun(now: self.now)
         self.reportEngineState()
+        self.beginFirstStarts()
         for id in self.nodes.indices {
             self.startIfPossible(id)
         }
@@ -172,6 +175,7 @@ extension EngineMachine {
         if let at = self.shutdown.nextDeadline, at < next ?? .longestDelay { next = at }
         if let at = self.missingNamesCheckAt, at < next ?? .longestDelay { next = at }
         if let at = self.leaderChecks.nextCheck, at < next ?? .longestDelay { next = at }
+        if let at = self.firstStarts?.endsAt, at < next ?? .longestDelay { next = at }
         return next
     }
 
@@ -183,6 +187,10 @@ extension EngineMachine {
             }
             if self.leaderChecks.nextCheck == deadline {
                 self.checkLeaders()
+                continue
+            }
+            if self.firstStarts?.endsAt == deadline {
+                self.endFirstStartsIfDone()
                 continue
             }
             guard let timer = self.timers.first, timer.time == deadline else {

@@ -89,6 +89,8 @@ public struct Manifold: Sendable {
     /// Whether a graceful shutdown stops this manifold and its dependents first, before it asks any other worker to
     /// finish its current work. Dependents that have only a deferred input on this manifold are included.
     package var stopsFirst = false
+    /// Whether the manifold was declared with `outermost()`.
+    var isOutermost = false
     /// Whether the manifold stays parked after its installation. It starts only when an operator resumes it, or resumes
     /// a manifold that requires it.
     package var startsOnRequest = false
@@ -109,6 +111,13 @@ public struct Manifold: Sendable {
     /// Use this for workers that the agent can do without. It is the default for plugins, and has no effect without the
     /// library `EngineAgent`.
     public func quarantinable() -> Manifold { self.with(\.isQuarantinable, true) }
+
+    /// Returns a copy whose worker starts before all others, and stops after them. Use this for an exporter of telemetry.
+    ///
+    /// When the engine starts, the other workers wait until this one is ready or has failed, but at most five seconds.
+    /// They do not depend on it, so they keep running if it fails, and it does not count for an agent's health. Its
+    /// inputs also start first and stop last.
+    public func outermost() -> Manifold { self.with(\.isOutermost, true) }
 
     /// Returns a copy whose worker is restarted if it gets stuck. By default, the engine does not check this.
     public func liveness(_ liveness: Liveness) -> Manifold { self.with(\.liveness, liveness) }

@@ -139,7 +139,7 @@ extension EngineRunner {
     /// name, such as `tenants/a`, count only if there are no others, because one failing tenant should not make the
     /// agent unhealthy.
     private func essentialByDefault(_ installed: [ManifoldReport]) -> [String] {
-        let workers = installed.filter { !self.isQuarantinable($0.name) }
+        let workers = installed.filter { !self.isQuarantinable($0.name) && !self.isOutermost($0.name) }
         let outer = workers.filter { $0.prefix == nil }
         return (outer.isEmpty ? workers : outer).map(\.name)
     }

@@ -50,6 +50,7 @@ extension RandomWorld {
         manifold.edges = manifold.edges.map {
             $0.isGroup ? $0 : InputEdge(name: $0.name, kind: $0.kind, valueType: NamedInputs.self)
         }
+        manifold.isOutermost = self.chance(0.04)
         manifold.stopsFirst = self.chance(0.05)
         manifold.settings = [DeclaredSetting(self.random.next())]
         return manifold

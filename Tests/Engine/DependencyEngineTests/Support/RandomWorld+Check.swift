@@ -151,7 +151,7 @@ extension RandomWorld {
         {
             self.violation("\(node.name) waits for no round, although one is due at \(schedule.due)")
         }
-        let hasInputs = self.machine.hasRequiredInputs(id)
+        let hasInputs = self.machine.hasRequiredInputs(id) && !self.machine.waitsForFirstStarts(id)
         if self.machine.state == .running && node.mayStart && hasInputs && node.settleTimer == nil {
             self.violation("\(node.name) could start, but does not")
         }

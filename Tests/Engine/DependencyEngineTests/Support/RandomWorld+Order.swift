@@ -39,6 +39,14 @@ extension RandomWorld {
 
     func checkOrder(ofStop key: Key, _ instance: Instance) {
         guard !self.machine.shutdown.isForced, self.machine.state != .stopped else { return }
+        let last = self.machine.shutdown.last
+        if self.machine.shutdown.isStoppingLast, last.contains(key.id),
+            self.instances.contains(where: {
+                !$1.isAbandoned && !last.contains($0.id) && self.machine.isCurrent($0.id, $0.generation)
+            })
+        {
+            self.violation("\(self.machine.nodes[key.id].name) does not stop last")
+        }
         if self.loans[key] != nil { self.violation("\(self.machine.nodes[key.id].name) stops before its loans") }
         for (user, other) in self.instances where !other.isAbandoned && self.machine.isCurrent(user.id, user.generation)
         {
