@@ -69,6 +69,24 @@ extension EngineRunner {
         self.machine.nodes.lazy.filter { $0.isStandby && !$0.isOff && $0.isRunning }.map(\.name).min()
     }
 
+    /// The leaderships that wait for their store or end a tenure, and the workers that stop with them. Empty unless the
+    /// engine has other work: a ready worker that is nobody's input, and that needs no lease.
+    package var interruptedLeaderWork: (leaderships: Set<String>, stopping: Set<String>) {
+        let nodes = self.machine.nodes
+        let leaderships = nodes.filter { node in
+            guard node.manifold?.form == .permit, !node.isReady, !node.isOff, !node.hasSteppedDown else { return false }
+            return node.hasInstance
+                ? node.isRunning || node.endsWithPermit : node.retryAt != nil && node.failures.inARow == 0
+        }
+        guard !leaderships.isEmpty else { return ([], []) }
+        let hasOtherWork = nodes.contains { node in
+            node.isReady && !node.isJob && !node.isNeeded && node.tenures.isEmpty && node.manifold?.form != .permit
+                && node.manifold?.isOutermost == false
+        }
+        guard hasOtherWork else { return ([], []) }
+        return (Set(leaderships.map(\.name)), Set(nodes.filter(\.endsWithPermit).map(\.name)))
+    }
+
     /// Returns nil if no manifold of this name is installed.
     package func summary(of name: String) -> WorkerSummary? {
         self.machine.ids[name].flatMap { self.machine.nodes[$0].manifold == nil ? nil : self.machine.summary($0) }

@@ -77,11 +77,17 @@ extension EngineRunner {
             copies.contains { ready.contains($0) && !justStarted.contains($0) }
         }.flatMap(\.self)
         justStarted.subtract(spare)
-        let working = ready.union(standby).union(spare).union(Set(pausing).subtracting(own)).subtracting(blocked)
+        // An outage of the cluster must not take an agent out of its load balancer while it has other work.
+        let (leaderships, stopping) = self.interruptedLeaderWork
+        let interrupted =
+            leaderships.isEmpty
+            ? [] : report.addingWaiters(to: leaderships.union(stopping)).subtracting(rules.essential == nil ? [] : own)
+        let working = ready.union(standby).union(spare).union(interrupted).union(Set(pausing).subtracting(own))
+            .subtracting(blocked)
         let (missing, recent) = (
             (own + counted).first { !working.contains($0) }, counted.first(where: justStarted.contains)
         )
-        let excused = report.addingWaiters(to: standby.union(self.parkedWorkers)).union(spare)
+        let excused = report.addingWaiters(to: standby.union(self.parkedWorkers)).union(spare).union(interrupted)
         // Do not count a worker as ready while it makes the agent unhealthy.
         let unsettled = Set(blocked + counted.filter(justStarted.contains))
         let listed = installed.filter { !rules.unlisted.contains($0.name) }
@@ -93,7 +99,8 @@ extension EngineRunner {
         )
         if !standby.isEmpty { health.summary += ", \(standby.count) on standby" }
         let degraded = listed.filter { $0.degraded != nil }
-        if !degraded.isEmpty { health.summary += ", \(degraded.count) degraded" }
+        let degradedCount = degraded.count + leaderships.count
+        if degradedCount > 0 { health.summary += ", \(degradedCount) degraded" }
         let failing = installed.first {
             $0.isFailing && !standby.contains($0.name) || $0.abandoned > 0 || $0.state == .parked
         }
