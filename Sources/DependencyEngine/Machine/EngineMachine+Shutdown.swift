@@ -19,9 +19,11 @@ struct ShutdownProgress: Sendable {
     var isForced = false
     /// When a forced shutdown stops waiting for the remaining workers.
     var abandonsAllAt: Duration?
+    var steps = ShutdownSteps()
 
     var nextDeadline: Duration? {
         var next = self.drainEndsAt
+        if let at = self.steps.pending.first?.at, at < next ?? .longestDelay { next = at }
         if let at = self.abandonsAllAt, at < next ?? .longestDelay { next = at }
         return next
     }
@@ -37,6 +39,9 @@ extension EngineMachine {
             self.state = .stopping
             self.shutdown.isDraining = true
             self.shutdown.last = self.outermostWithInputs
+            if let limit = self.configuration.shutdownDeadline {
+                self.shutdown.steps = ShutdownSteps(limit: min(limit, .longestDelay / 2), now: self.now)
+            }
             self.missingNamesCheckAt = nil
             self.reportEngineState(reason)
             if kind == .graceful { self.beginGracefulShutdown() } else { self.forceShutdown() }
@@ -105,7 +110,7 @@ extension EngineMachine {
         if self.hasDrained { self.stopAll() }
     }
 
-    private mutating func stopAll() {
+    mutating func stopAll() {
         guard self.shutdown.isDraining else { return }
         self.shutdown.isDraining = false
         self.shutdown.drainEndsAt = nil
@@ -155,12 +160,23 @@ extension EngineMachine {
                 self.report(.warning, id, reason: "has not finished its current work in time")
             }
             self.stopAll()
-        } else {
+        } else if self.shutdown.abandonsAllAt == deadline {
             self.shutdown.abandonsAllAt = nil
-            for id in self.nodes.indices { self.askToStop(id) }
-            for id in self.nodes.indices { self.abandonLoans(of: id) }
-            for id in self.nodes.indices where self.nodes[id].hasInstance { self.abandon(id) }
+            self.abandonAll(Array(self.nodes.indices))
+        } else {
+            self.takeShutdownStep()
         }
+    }
+
+    /// Cancels these stopping workers and their loans, and no longer waits for them.
+    mutating func abandonAll(_ ids: [ManifoldID]) {
+        for id in ids {
+            self.askToStop(id)
+            self.cancelLoans(of: id)
+            if case .stopping(_, let stop) = self.nodes[id].state, stop.progress == .requested { self.cancel(id) }
+        }
+        for id in ids { self.abandonLoans(of: id) }
+        for id in ids where self.nodes[id].hasInstance { self.abandon(id) }
     }
 
     mutating func finishIfDone() {

@@ -62,7 +62,7 @@ extension EngineMachine {
         self.endSettling(id)
         self.nodes[id].hasLostMember = false
         self.nodes[id].hasNewInput = false
-        self.nodes[id].hasSteppedDown = false
+        (self.nodes[id].hasHeldPermit, self.nodes[id].hasSteppedDown) = (false, false)
         self.forgetAwaitedInputs(of: id)
         self.nodes[id].generation += 1
         self.nodes[id].changeBegan = self.now

@@ -202,7 +202,7 @@ extension EngineMachine {
         self.setState(id, .stopping(phase, stop))
         if phase == .starting {
             self.actions.append(.cancelStart(id))
-            self.setStateTimer(id, after: self.nodes[id].stopDeadlines.cancelled)
+            self.limitCancellation(id)
         } else {
             self.limitStop(id)
         }
@@ -216,8 +216,15 @@ extension EngineMachine {
             // A shutdown stops some workers (`stoppingFirst`) before the phase in which workers finish their current
             // work. Give such a worker its time for that phase (`drainDeadline`) in addition to its time to stop.
             let drainTime = self.shutdown.stoppingFirst.isEmpty ? nil : self.nodes[id].manifold?.drainDeadline
-            self.setStateTimer(id, after: self.nodes[id].stopDeadlines.graceful + (drainTime ?? .zero))
+            let time = self.nodes[id].stopDeadlines.graceful + (drainTime ?? .zero)
+            self.setStateTimer(id, after: self.timeToStop(id, atMost: time))
         }
+    }
+
+    /// Sets the time limit for a worker that was cancelled. A holder keeps its time, in which it releases its lease.
+    private mutating func limitCancellation(_ id: ManifoldID) {
+        let time = self.nodes[id].stopDeadlines.cancelled
+        self.setStateTimer(id, after: self.nodes[id].hasHeldPermit ? time : self.timeToStop(id, atMost: time))
     }
 
     /// Cancels a worker that has not ended in time after it was asked to stop.
@@ -232,7 +239,7 @@ extension EngineMachine {
         stop.progress = .cancelled
         self.setState(id, .stopping(phase, stop))
         self.actions.append(.cancel(id))
-        self.setStateTimer(id, after: self.nodes[id].stopDeadlines.cancelled)
+        self.limitCancellation(id)
     }
 
     /// Whether a worker must not be abandoned, because external work under a permit has not ended yet. If the engine

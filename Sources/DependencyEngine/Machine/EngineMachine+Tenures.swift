@@ -18,7 +18,8 @@ struct Tenure: Sendable {
 extension EngineMachine {
     /// Records that a worker has got its permit. A job gives up its permit before it is ready, so it covers nothing.
     mutating func beginTenure(of id: ManifoldID) {
-        guard !self.nodes[id].isJob else { return }
+        self.nodes[id].hasHeldPermit = true
+        guard self.nodes[id].isRunning, !self.nodes[id].isJob else { return }
         self.lastTenure += 1
         self.tenures[self.lastTenure] = Tenure(holder: id)
         self.nodes[id].ownTenure = self.lastTenure

@@ -113,7 +113,7 @@ extension EngineMachine {
             (.running(.started), .worker(.awaitsInput(let name))):
             self.awaitInput(name, of: id)
         case (.stopping, .worker(.cancelsLoans)): self.cancelLoans(of: id)
-        case (.running, .worker(.holdsPermit)): self.beginTenure(of: id)
+        case (_, .worker(.holdsPermit)): self.beginTenure(of: id)
         case (.running, .worker(.stepsDown(let patience))): self.watchWork(of: id, patience: patience)
         case (_, .worker(.externalWorkIsEnding(let work, let survivor))):
             self.endingWork[id, default: [:]].updateValue(survivor, forKey: work)

@@ -228,7 +228,9 @@ extension EngineMachine {
         }
     }
 
-    func extraTime(_ id: ManifoldID) -> Duration { self.nodes[id].extendedUntil - self.now }
+    func extraTime(_ id: ManifoldID) -> Duration {
+        self.shutdown.steps.isHurried ? .zero : self.nodes[id].extendedUntil - self.now
+    }
 
     mutating func failSlowStart(_ id: ManifoldID) {
         let message = "its start did not end within \(self.startDeadline(id))"

@@ -121,6 +121,8 @@ package struct MachineNode: Sendable {
     var installTenures: [TenureID] = []
     /// The tenure of the permit that the running worker holds itself.
     var ownTenure: TenureID?
+    /// Whether the latest worker has got a permit, even if its tenure has ended since.
+    var hasHeldPermit = false
     /// Whether the latest worker gives up its permit because the work under it has failed.
     var hasSteppedDown = false
     /// Whether the manifold is removed or replaced as soon as its worker has ended.

@@ -108,6 +108,12 @@ extension RandomWorld {
         for id in self.machine.shutdown.drainingManifolds where !self.machine.nodes[id].hasInstance {
             self.violation("the shutdown waits for a worker that has ended")
         }
+        if let began = self.shutdownBegan, let limit = self.machine.configuration.shutdownDeadline,
+            self.now > began + limit,
+            self.machine.state == .stopping
+        {
+            self.violation("the shutdown exceeds its deadline")
+        }
         if self.machine.timers.count > max(256, 8 * self.machine.nodes.count) + 64 { self.violation("outdated timers") }
         for group in self.machine.groups { self.check(group) }
     }

@@ -39,6 +39,8 @@ extension RandomWorld {
 
     func checkOrder(ofStop key: Key, _ instance: Instance) {
         guard !self.machine.shutdown.isForced, self.machine.state != .stopped else { return }
+        // At the end of its time, a shutdown gives up the order.
+        if self.machine.shutdown.steps.isHurried, self.machine.shutdown.steps.pending.count < 2 { return }
         let last = self.machine.shutdown.last
         if self.machine.shutdown.isStoppingLast, last.contains(key.id),
             self.instances.contains(where: {

@@ -51,6 +51,7 @@ struct RandomWorld {
     /// All instances that have not ended, including abandoned ones.
     var instances: [Key: Instance] = [:]
     var outcome: MachineOutcome?
+    var shutdownBegan: Duration?
     /// The declarations of all manifolds, including removed ones.
     var declared: [Manifold] = []
     var starts = 0
@@ -68,7 +69,8 @@ struct RandomWorld {
         self.defaultEventDelay = .milliseconds([5, 200, 200, 3000].randomElement(using: &self.random) ?? 200)
         let isChosen = self.random.nextUnit() < 0.2
         self.allowsFatalErrors = allowsFatalErrors && isChosen
-        let configuration = EngineConfiguration(seed: seed)
+        let limit: Duration? = self.random.nextUnit() < 0.4 ? .seconds(1 + self.random.nextUnit() * 30) : nil
+        let configuration = EngineConfiguration(shutdownDeadline: limit, seed: seed)
         self.machine = EngineMachine(configuration: configuration)
         self.isHealed = !failing
         for index in 0..<self.size { self.declared.append(self.randomDeclaration(index)) }
@@ -84,6 +86,7 @@ struct RandomWorld {
         let before = self.machine.nodes
         let actions = try body(&self.machine)
         self.noteRequiredOrder(since: before)
+        if self.machine.state == .stopping, self.shutdownBegan == nil { self.shutdownBegan = self.now }
         self.perform(actions)
         self.check()
     }
