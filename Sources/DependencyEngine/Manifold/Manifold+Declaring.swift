@@ -79,6 +79,8 @@ extension Manifold {
     /// engine triggers its graceful shutdown. If that takes too long, the service is cancelled. A service that returns
     /// before it was asked to stop has failed, and restarts. Declare work that ends by itself with `job`.
     ///
+    /// The service runs on Swift's threads, as in a `ServiceGroup`, so it must not block.
+    ///
     /// There are two ways to declare a service that needs time to become ready. `ready` checks whether the service is
     /// ready, and throws an error if not. Or the service itself calls `WorkerContext.current?.ready()`, and the
     /// manifold is declared with `.readiness(.signalled)`.
@@ -321,6 +323,8 @@ private struct HostedService<Hosted: Service>: Worker {
     let service: Hosted
 
     func run(_ context: WorkerContext) async throws {
-        try await self.service.run()
+        // A task of its own runs on Swift's threads. In a task that prefers an executor, `merge` of swift-async-algorithms
+        // can deadlock when it is cancelled, and most services use it through `cancelOnGracefulShutdown()`.
+        try await Task { try await self.service.run() }.valueForwardingCancellation
     }
 }
