@@ -17,4 +17,9 @@ extension HeldLease {
         )
         return (held, { held.end(because: "the test has ended it") })
     }
+
+    /// Acts as if an operator or a candidate with a higher priority had requested the lease, for a test of a hand-over.
+    ///
+    /// `isRevoked` becomes true, and `untilRequested()` returns. Nothing is sent to a cluster.
+    public func simulateHandoverRequest() { self.markRevoked() }
 }

@@ -212,12 +212,34 @@ public struct WorkerContext: Sendable {
         .standalone(manifold: manifold, logger: logger, stop: stop, clock: clock, ready: ready, finishedDraining: {})
     }
 
+    /// Creates a context without an engine, for a test of a worker. The context calls `degraded` whenever the worker
+    /// calls `degraded(_:)`.
+    public static func standalone(
+        manifold: String = "worker",
+        logger: Logger = .current,
+        stop: StopSignal = StopSignal.standalone().signal,
+        clock: any Clock<Duration> = ContinuousClock(),
+        ready: @escaping @Sendable () -> Void = {},
+        degraded: @escaping @Sendable (String?) -> Void
+    ) -> WorkerContext {
+        .standalone(
+            manifold: manifold,
+            logger: logger,
+            stop: stop,
+            clock: clock,
+            ready: ready,
+            degraded: degraded,
+            finishedDraining: {}
+        )
+    }
+
     package static func standalone(
         manifold: String = "worker",
         logger: Logger,
         stop: StopSignal,
         clock: any Clock<Duration> = ContinuousClock(),
         ready: @escaping @Sendable () -> Void,
+        degraded: @escaping @Sendable (String?) -> Void = { _ in },
         finishedDraining: @escaping @Sendable () -> Void
     ) -> WorkerContext {
         let engine = EngineLog(logger, EngineConfiguration(), clock: EngineClock(clock))
@@ -225,6 +247,7 @@ public struct WorkerContext: Sendable {
         return WorkerContext(log: log, logger: logger, stop: stop) { message in
             switch message {
             case .ready: ready()
+            case .degraded(let reason): degraded(reason)
             case .finishedDraining: finishedDraining()
             default: break
             }
