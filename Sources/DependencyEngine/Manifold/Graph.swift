@@ -77,12 +77,14 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
     /// waiting for them. So a test should check that this list is empty.
     public var missingInputs: [String] {
         let installed = Set(self.names)
-        let scopes = ScopeDeclaration.all(in: self, owner: .runTime)
-        let resolver = NameResolver(declaration: { scopes[$0] })
-        let required = self.manifolds.map(resolver.resolve).flatMap(\.edges).filter { $0.kind.isRequiredAtStart }.map(
-            \.name
-        )
+        let required = self.resolvedManifolds.flatMap(\.edges).filter { $0.kind.isRequiredAtStart }.map(\.name)
         return Set(required).subtracting(installed).sorted()
+    }
+
+    /// The manifolds with the full names of their inputs and groups.
+    var resolvedManifolds: [Manifold] {
+        let scopes = ScopeDeclaration.all(in: self, owner: .runTime)
+        return self.manifolds.map(NameResolver(declaration: { scopes[$0] }).resolve)
     }
 
     /// Returns a copy with more manifolds. Rethrows the error of the closure.
@@ -104,6 +106,12 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
     package func filter(_ isIncluded: (Manifold) -> Bool) -> Graph {
         var graph = self
         graph.manifolds = self.manifolds.filter(isIncluded)
+        return graph
+    }
+
+    package func changing(_ change: (inout Manifold) -> Void) -> Graph {
+        var graph = self
+        for index in graph.manifolds.indices { change(&graph.manifolds[index]) }
         return graph
     }
 
