@@ -28,6 +28,7 @@ struct GraphAgent<Program: Agent>: Supervised {
         var configured = try await options.settings.makeEngine(
             process.start(version: Program.version, path: options.settings.path),
             state: state,
+            shutdown: options.shutdown,
             logger: process.logger,
             metrics: metrics.factory
         )

@@ -37,7 +37,12 @@ struct RunningStack: Supervised {
             try process.start(version: programVersion, path: StackOptions.settingsFile) as LoadedSettings<NoSettings>
         (self.command, self.process, self.location) = (command, process, location)
         self.progress = Locked(StackProgress(logger: process.logger))
-        self.stack = Stack(selection: command.selection, logger: process.logger, metrics: metrics.factory)
+        self.stack = Stack(
+            selection: command.selection,
+            shutdown: command.shutdown,
+            logger: process.logger,
+            metrics: metrics.factory
+        )
         self.configured = try await self.stack.load(source, settings: settings, state: state, logger: process.logger)
         try await metrics.serve(self, name: HoldfastAgent.name, logger: process.logger)
     }

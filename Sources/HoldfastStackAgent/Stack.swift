@@ -14,8 +14,13 @@ struct Stack: StackRules {
     /// The status of the program with the key `ends-stack` that has ended first.
     private let endStatus = Locked<Int32?>(nil)
 
-    init(selection: [String] = [], logger: Logger, metrics: (any MetricsFactory)? = nil) {
-        var configuration = EngineConfiguration().forAgent
+    init(
+        selection: [String] = [],
+        shutdown: ShutdownOption? = nil,
+        logger: Logger,
+        metrics: (any MetricsFactory)? = nil
+    ) {
+        var configuration = EngineConfiguration().forAgent(shutdown)
         // After a failure, the recorded output of a probe would be mistaken for output of the program itself.
         configuration.recordsRecentLines = false
         self.engine = Engine(configuration: configuration, logger: logger, metrics: metrics, wording: StackWording())

@@ -17,6 +17,7 @@ struct RunStack: AsyncParsableCommand {
 
     @OptionGroup var files: StackOptions
     @OptionGroup var listen: ListenOption
+    @OptionGroup var shutdown: ShutdownOption
     @OptionGroup var address: StackAddress
     @OptionGroup var state: StateOption
     @Argument(help: ArgumentHelp("Run only these programs, and what they need.", valueName: "name"))
@@ -63,6 +64,7 @@ struct PrintUnit: ParsableCommand {
 
     @OptionGroup var files: StackOptions
     @OptionGroup var listen: ListenOption
+    @OptionGroup var shutdown: ShutdownOption
     @OptionGroup var unit: UnitOptions
     @OptionGroup(visibility: .hidden) var credentials: CredentialOptions
 
@@ -76,6 +78,7 @@ struct PrintUnit: ParsableCommand {
             agent: HoldfastAgent.name,
             paths: [("--plugins", self.files.plugins), ("--file", self.files.stackFile?.path)],
             listen: self.listen,
+            shutdown: self.shutdown,
             credentials: self.credentials,
             isOneOfSeveral: self.files.location != nil,
             takesOptions: self.files.location == nil

@@ -82,6 +82,7 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
                 agent: Program.name,
                 paths: [("--config", self.options.settings.config.file), ("--plugins", self.options.settings.plugins)],
                 listen: self.options.listen,
+                shutdown: self.options.shutdown,
                 credentials: self.credentials
             )
         }

@@ -29,9 +29,10 @@ package func serviceDirectory(_ variable: String, of agent: String) -> String? {
 }
 
 extension EngineConfiguration {
-    /// A copy for the engine whose end also ends this process.
-    package var forAgent: Self {
+    /// Returns a copy for the engine whose end also ends this process.
+    package func forAgent(_ option: ShutdownOption? = nil) -> Self {
         var configuration = self
+        configuration.shutdownDeadline = option?.shutdownTimeout?.duration ?? self.shutdownDeadline
         configuration.endsContainer = holdfast_began_as_process_1()
         return configuration
     }
@@ -82,6 +83,26 @@ package struct ListenOption: ParsableArguments, Sendable {
     package init() {}
 }
 
+package struct ShutdownOption: ParsableArguments, Sendable {
+    @Option(
+        help: ArgumentHelp(
+            "End within this time after the request to stop, such as 25s. Cancel what is too slow.",
+            valueName: "duration"
+        ),
+        transform: DurationArgument.parse
+    )
+    var shutdownTimeout: DurationArgument?
+
+    package init() {}
+
+    package func validate() throws {
+        if self.shutdownTimeout?.duration == .zero { throw ValidationError("--shutdown-timeout must be above zero") }
+    }
+
+    /// The words that pass this option on to another command.
+    var arguments: [String] { self.shutdownTimeout.map { ["--shutdown-timeout", $0.defaultValueDescription] } ?? [] }
+}
+
 struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
     @OptionGroup var config: ConfigOption<UnitOption<Program>>
     @Option(
@@ -97,6 +118,7 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
     func makeEngine(
         _ settings: LoadedSettings<Program.Settings>,
         state: String? = nil,
+        shutdown: ShutdownOption? = nil,
         logger: Logger,
         metrics: (any MetricsFactory)? = nil
     ) async throws -> ConfiguredEngine<Program.Settings> {
@@ -104,7 +126,7 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
             throw ConfigurationError("engineConfiguration: \(problem)")
         }
         return try await ConfiguredEngine(
-            Engine(configuration: Program.engineConfiguration.forAgent, logger: logger, metrics: metrics),
+            Engine(configuration: Program.engineConfiguration.forAgent(shutdown), logger: logger, metrics: metrics),
             settings: settings,
             stateDirectory: state,
             linkedPlugins: Program.plugins,
@@ -120,6 +142,7 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
 struct RunOptions<Program: Agent>: ParsableArguments, Sendable {
     @OptionGroup var settings: SettingsOption<Program>
     @OptionGroup var listen: ListenOption
+    @OptionGroup var shutdown: ShutdownOption
 }
 
 struct UnitOption<Program: Agent>: JournalUnit {

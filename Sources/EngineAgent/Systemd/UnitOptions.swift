@@ -59,6 +59,7 @@ package struct UnitOptions: ParsableArguments {
         agent: String,
         paths: [(option: String, path: String?)],
         listen: ListenOption,
+        shutdown: ShutdownOption,
         credentials: CredentialOptions,
         isOneOfSeveral: Bool = false,
         takesOptions: Bool = false
@@ -88,7 +89,7 @@ package struct UnitOptions: ParsableArguments {
         if takesOptions { settings.append("Environment=HOLDFAST_OPTIONS=") }
         var unit = ServiceUnit(
             heading: ["Description=\(isOneOfSeveral ? "%N, run by " : "")\(agent)"],
-            runCommand: try Self.commandLine([program, "run"] + config + listen)
+            runCommand: try Self.commandLine([program, "run"] + config + listen + shutdown.arguments)
                 + (takesOptions ? " $HOLDFAST_OPTIONS" : ""),
             checkCommand: try Self.commandLine([program, "check"] + config),
             settings: settings,
