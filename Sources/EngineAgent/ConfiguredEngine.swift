@@ -13,11 +13,14 @@ import ProcessWorkers
 package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
     package var control: EngineControl
     private let graph: @Sendable (Setting<Settings>) throws -> Graph
+    private let select: @Sendable (Graph) throws -> Graph
     private let linkedPlugins: [LinkedPlugin]
     private let loaded: Locked<LoadedSettings<Settings>>
 
     /// Installs the graph and the plugins. Throws every problem as a `ConfigurationError`, because restarting the agent
     /// would not solve it.
+    ///
+    /// - Parameter select: changes the complete graph before each installation.
     package init(
         _ engine: Engine,
         settings: LoadedSettings<Settings>,
@@ -27,6 +30,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         loader: (any SharedObjectLoader)? = nil,
         protectsDeclarations: Bool = true,
         logger: Logger,
+        select: @escaping @Sendable (Graph) throws -> Graph = { $0 },
         graph: @escaping @Sendable (Setting<Settings>) throws -> Graph
     ) async throws(ConfigurationError) {
         var control = EngineControl(engine)
@@ -47,6 +51,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
                 logger: logger
             )
         }
+        self.select = select
         (self.control, self.graph, self.linkedPlugins, self.loaded) = (control, graph, linkedPlugins, Locked(settings))
         do {
             var settings = settings
@@ -86,7 +91,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         for name in settings.secretVariables { unsetenv(name) }
         // If no program declares a lease, leave out the worker that connects to the cluster, so that it cannot affect
         // the agent's health.
-        let all = own.adding { contents?.graph ?? Graph() }
+        let all = try self.select(own.adding { contents?.graph ?? Graph() })
         let cluster = Resource<any ProgramLeases>.programLeases.name
         let changes = try await engine.runner.reload(all.needs(cluster) ? all : all.filter { $0.name != cluster }) {
             loaded.withLock { $0 = settings }

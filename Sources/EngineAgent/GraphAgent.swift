@@ -8,6 +8,7 @@ struct GraphAgent<Program: Agent>: Supervised {
     private let configured: ConfiguredEngine<Program.Settings>
     private let settings: SettingsOption<Program>
     private let address: SocketAddressOption<Program>
+    private let selection: Selection
     private let process: AgentProcess
 
     let needsPolling = false
@@ -17,18 +18,21 @@ struct GraphAgent<Program: Agent>: Supervised {
     /// Reads the settings, and installs the workers.
     init(
         _ options: RunOptions<Program>,
+        names: SelectionArgument<UnitOption<Program>>,
         address: SocketAddressOption<Program>,
         state: String?,
         in process: AgentProcess
     ) async throws {
         (self.settings, self.address, self.process) = (options.settings, address, process)
-        try await address.lockIfPossible { try await address.lock() }
+        self.selection = Selection(names.names)
+        try await address.lockIfPossible { try await address.lock(remedy: names.remedyBesideAgent) }
         if let state { try await ProcessLock.acquire(stateDirectory: state) }
         let metrics = try AgentMetrics(listen: options.listen.address, wrap: Program.metricsFactory(standard:))
         var configured = try await options.settings.makeEngine(
             process.start(version: Program.version, path: options.settings.path),
             state: state,
             shutdown: options.shutdown,
+            selection: self.selection,
             logger: process.logger,
             metrics: metrics.factory
         )
@@ -45,6 +49,7 @@ struct GraphAgent<Program: Agent>: Supervised {
             }
         }
         try await metrics.serve(self, name: Program.name, logger: process.logger)
+        self.selection.awaitJob(in: self.control.engine, logger: process.logger)
     }
 
     func socketPath() async throws -> String? { try await self.address.lock() }
@@ -55,7 +60,9 @@ struct GraphAgent<Program: Agent>: Supervised {
         return await self.control.engine.runner.health(report, rules)
     }
 
-    func exitStatus(after error: EngineError?) -> Int32 { error?.exitStatus ?? 0 }
+    func exitStatus(after error: EngineError?) -> Int32 {
+        error?.exitStatus ?? (self.selection.hasUnfinishedJob ? 1 : 0)
+    }
 
     func reload() async throws -> String {
         try await self.configured.reload(in: self.process, path: self.settings.path)

@@ -29,7 +29,7 @@ struct RunningStack: Supervised {
         let source = try command.files.source()
         let (location, state) = (command.files.location, command.state.directory(of: HoldfastAgent.name))
         try await command.address.lockIfPossible {
-            try await command.address.lock(location, selection: command.selection)
+            try await command.address.lock(location, remedy: command.selection.remedyBesideAgent)
         }
         if let state { try await ProcessLock.acquire(stateDirectory: state) }
         let metrics = try AgentMetrics(listen: command.listen.address)
@@ -38,7 +38,7 @@ struct RunningStack: Supervised {
         (self.command, self.process, self.location) = (command, process, location)
         self.progress = Locked(StackProgress(logger: process.logger))
         self.stack = Stack(
-            selection: command.selection,
+            selection: command.selection.names,
             shutdown: command.shutdown,
             logger: process.logger,
             metrics: metrics.factory
@@ -48,7 +48,7 @@ struct RunningStack: Supervised {
     }
 
     func socketPath() async throws -> String? {
-        try await self.command.address.lock(self.location, selection: self.command.selection)
+        try await self.command.address.lock(self.location)
     }
 
     func status(_ report: EngineReport) async -> AgentHealth {

@@ -85,8 +85,7 @@ struct Stack: StackRules {
         guard selected.contains(entry.name), !adapted.declaration.endsStack,
             programs.inputs(of: programs.entries.filter(self.awaits).map(\.name)).contains(entry.name)
         else { return manifold }
-        // Without a limit, `run tests` would wait forever for a migration that always fails.
-        let attempts = exchange(&manifold.isManualJob, with: false) ? 1 : 3
-        return manifold.restart(RestartPolicy(budget: attempts, exhausted: .endEngine(code: 1)))
+        let wasManualJob = exchange(&manifold.isManualJob, with: false)
+        return manifold.restart(wasManualJob ? .forInputOfAwaitedJob(attempts: 1) : .forInputOfAwaitedJob())
     }
 }

@@ -45,13 +45,13 @@ struct StackAddress: AgentAddress {
     /// Locks the agent's control socket, so that no second agent can use it, and returns its path.
     ///
     /// - Parameter selection: the programs that the user wants to run.
-    func lock(_ location: StackLocation?, selection: [String]) async throws -> String {
+    func lock(_ location: StackLocation?, remedy: String? = nil) async throws -> String {
         let path = try Self.sockets.choosePath(
             self.socket,
             name: AgentSockets.name(ofStack: location?.folder)
         )
-        if self.socket == nil { try await Self.refuseSecondAgent(in: location?.folder, selection: selection) }
-        try await AgentSockets.lock(path)
+        if self.socket == nil { try await Self.refuseSecondAgent(in: location?.folder, remedy: remedy) }
+        try await AgentSockets.lock(path, remedy: remedy)
         if self.socket == nil, let location {
             unlink("\(path).file")
             symlink(location.file, "\(path).file")
@@ -59,18 +59,19 @@ struct StackAddress: AgentAddress {
         return path
     }
 
-    private static func refuseSecondAgent(in folder: String?, selection: [String]) async throws {
+    private static func refuseSecondAgent(in folder: String?, remedy: String?) async throws {
         guard let folder else {
-            return try await AgentSockets.refuseSecondAgent(at: Self.sockets.service, for: Self.sockets.service)
+            return try await AgentSockets.refuseSecondAgent(
+                at: Self.sockets.service,
+                for: Self.sockets.service,
+                remedy: remedy
+            )
         }
         guard let other = Self.sockets.runningAgent(stack: folder) else { return }
-        let start =
-            selection.isEmpty
-            ? "" : "run 'start \(selection.map(\.quotedForShell).joined(separator: " "))' in that stack, or "
         try await AgentSockets.refuseSecondAgent(
             at: other,
             for: "the stack in \(folder)",
-            remedy: "\(start)stop that agent first"
+            remedy: remedy ?? "stop that agent first"
         )
     }
 

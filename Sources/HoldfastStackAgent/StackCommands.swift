@@ -20,8 +20,7 @@ struct RunStack: AsyncParsableCommand {
     @OptionGroup var shutdown: ShutdownOption
     @OptionGroup var address: StackAddress
     @OptionGroup var state: StateOption
-    @Argument(help: ArgumentHelp("Run only these programs, and what they need.", valueName: "name"))
-    var selection: [String] = []
+    @OptionGroup var selection: SelectionArgument<StackUnit>
 
     @concurrent func run() async {
         let fields = self.files.location.map { [StackUnit.folderKey: $0.folder] } ?? [:]

@@ -90,7 +90,7 @@ public struct Manifold: Sendable {
     /// finish its current work. Dependents that have only a deferred input on this manifold are included.
     package var stopsFirst = false
     /// Whether the manifold was declared with `outermost()`.
-    var isOutermost = false
+    package var isOutermost = false
     /// Whether the manifold stays parked after its installation. It starts only when an operator resumes it, or resumes
     /// a manifold that requires it.
     package var startsOnRequest = false

@@ -61,10 +61,10 @@ struct SocketAddressOption<Program: Agent>: AgentAddress {
     }
 
     /// Locks the agent's control socket, so that no second agent can use it, and returns its path.
-    func lock() async throws -> String {
+    func lock(remedy: String? = nil) async throws -> String {
         let (path, service) = (try Self.sockets.choosePath(self.socket), Self.sockets.service)
-        if self.socket == nil { try await AgentSockets.refuseSecondAgent(at: service, for: service) }
-        try await AgentSockets.lock(path)
+        if self.socket == nil { try await AgentSockets.refuseSecondAgent(at: service, for: service, remedy: remedy) }
+        try await AgentSockets.lock(path, remedy: remedy)
         return path
     }
 }

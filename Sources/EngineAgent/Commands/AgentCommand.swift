@@ -1,6 +1,7 @@
 import ArgumentParser
 import DependencyEngine
 import HoldfastCommandLine
+import HoldfastUtilities
 
 /// The command line of an `Agent`.
 struct AgentCommand<Program: Agent>: AsyncParsableCommand {
@@ -28,6 +29,15 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
         @OptionGroup var options: RunOptions<Program>
         @OptionGroup var address: Address
         @OptionGroup var state: StateOption
+        @OptionGroup var selection: SelectionArgument<UnitOption<Program>>
+
+        /// `run` is the default command, so a misspelled command after an option would otherwise count as a name.
+        func validate() throws {
+            guard let name = self.selection.names.first, CommandLine.arguments.dropFirst().first != "run" else {
+                return
+            }
+            throw ValidationError("put the command first, as in '\(Program.name) run \(name.quotedForShell)'")
+        }
 
         @concurrent func run() async {
             let process = AgentProcess(name: Program.name, metadataProvider: Program.metadataProvider) {
@@ -35,7 +45,13 @@ struct AgentCommand<Program: Agent>: AsyncParsableCommand {
             }
             await process.run {
                 let state = self.state.directory(of: Program.name)
-                return try await GraphAgent(self.options, address: self.address, state: state, in: process)
+                return try await GraphAgent(
+                    self.options,
+                    names: self.selection,
+                    address: self.address,
+                    state: state,
+                    in: process
+                )
             }
         }
     }

@@ -119,6 +119,7 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
         _ settings: LoadedSettings<Program.Settings>,
         state: String? = nil,
         shutdown: ShutdownOption? = nil,
+        selection: Selection = Selection([]),
         logger: Logger,
         metrics: (any MetricsFactory)? = nil
     ) async throws -> ConfiguredEngine<Program.Settings> {
@@ -132,10 +133,10 @@ struct SettingsOption<Program: Agent>: ParsableArguments, Sendable {
             linkedPlugins: Program.plugins,
             plugins: (self.plugins ?? Program.pluginDirectory).map { PluginSource(directory: $0) },
             protectsDeclarations: false,
-            logger: logger
-        ) {
-            try Program.graph($0)
-        }
+            logger: logger,
+            select: selection.apply,
+            graph: { try Program.graph($0) }
+        )
     }
 }
 

@@ -58,7 +58,8 @@ extension EngineRunner {
         let installed = report.manifolds.filter { $0.state != .unknown && !unrequested.contains($0.name) }
         let ready = Set(installed.filter { $0.state == .ready }.map(\.name))
         let standby = report.addingWaiters(to: Set(installed.filter { $0.standby }.map(\.name)))
-        let own = rules.essential?.flatMap { self.names(matching: $0) } ?? self.essentialByDefault(installed)
+        let named = rules.essential?.flatMap(self.names(matching:)).filter { !unrequested.contains($0) }
+        let own = named ?? self.essentialByDefault(installed)
         let programs = rules.essentialPrograms.flatMap(self.names(matching:)).filter { !unrequested.contains($0) }
         let counted = programs.isEmpty && rules.watchesAll ? installed.map(\.name) : programs
         // It is too early to trust these programs. One that restarts after each batch of work stays trusted.
@@ -81,7 +82,7 @@ extension EngineRunner {
         let (leaderships, stopping) = self.interruptedLeaderWork
         let interrupted =
             leaderships.isEmpty
-            ? [] : report.addingWaiters(to: leaderships.union(stopping)).subtracting(rules.essential == nil ? [] : own)
+            ? [] : report.addingWaiters(to: leaderships.union(stopping)).subtracting(named ?? [])
         let working = ready.union(standby).union(spare).union(interrupted).union(Set(pausing).subtracting(own))
             .subtracting(blocked)
         let (missing, recent) = (

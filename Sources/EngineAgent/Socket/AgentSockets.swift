@@ -81,12 +81,12 @@ package struct AgentSockets {
     }
 
     /// Locks a socket, so that no second agent can use it.
-    package static func lock(_ path: String) async throws {
+    package static func lock(_ path: String, remedy: String? = nil) async throws {
         try? FileManager.default.createDirectory(
             at: URL(filePath: path).deletingLastPathComponent(),
             withIntermediateDirectories: true
         )
-        try await ProcessLock.acquire("\(path).lock", for: path)
+        try await ProcessLock.acquire("\(path).lock", for: path, remedy: remedy)
     }
 
     /// Throws if another agent, such as the systemd service, has locked the socket at `path`.

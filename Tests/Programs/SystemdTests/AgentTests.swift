@@ -16,6 +16,36 @@ import Testing
         try await Container.run("\(install)\n\(script)", with: ["holdfast-shop"] + files)
     }
 
+    @Test("an agent runs one job, shows its periodic work, and keeps the time limit of its shutdown")
+    func selection() async throws {
+        try await self.run(
+            #"""
+            export SHOP_MIGRATION_STATUS=0
+            shop run migrate 2>log
+            grep saved log
+            fails 1 grep 'greeting with\|reporting' log
+            SHOP_MIGRATION_STATUS=9 fails 9 shop run migrate
+            fails 78 shop run migrat
+            fails 64 shop migrate
+            fails 64 shop --listen 9100 migrate
+            shop unit --shutdown-timeout 25s | grep '^ExecStart=.* --shutdown-timeout 25s'
+            SHOP_SAVING_SECONDS=9 shop run report database --listen 9100 --shutdown-timeout 1s 2>log & agent=$!
+            await 'shop status | grep "report .*last-run .* ago; next-run in \(1d\|23h\)"'
+            get /metrics | grep 'engine_last_success_timestamp_seconds{manifold="report"} [1-9]'
+            fails 1 grep 'greeting with' log
+            shop restart report
+            await '[ $(grep -c reporting log) = 2 ]'
+            shop start tenants/web
+            fails 1 shop run migrate 2>refusal
+            grep "start migrate" refusal
+            kill $agent
+            fails 1 wait $agent
+            grep 'database.*did not end in time' log
+            fails 1 grep saved log
+            """#
+        )
+    }
+
     @Test("an agent runs with its own unit, reloads, explains itself, and gets the time that its workers need to stop")
     func service() async throws {
         try await self.run(

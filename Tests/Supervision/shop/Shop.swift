@@ -12,6 +12,12 @@ import ProcessWorkers
         var traps = false
         var password: Secret?
         var regions: [String] = []
+        /// If this is set, the agent has a job that ends with this status, and a periodic worker.
+        var migrationStatus: Int32?
+    }
+
+    struct MigrationError: ExitStatusError {
+        let exitStatus: Int32
     }
 
     static func graph(_ settings: Setting<Settings>) -> Graph {
@@ -31,6 +37,12 @@ import ProcessWorkers
             }
         }
         for region in settings.current.regions { Manifold.job(region) {} }
+        if let status = settings.current.migrationStatus {
+            Manifold.job("migrate", needs: Resource<Void>("database")) { _ in
+                if status != 0 { throw MigrationError(exitStatus: status) }
+            }
+            Manifold.periodic("report", every: .seconds(86_400)) { Logger.current.info("reporting") }
+        }
         Graph(prefix: "tenants") {
             Manifold("web", needs: settings.greeting, Resource<Void>("database")) { greeting, _ in
                 Logger.current.info("greeting with \(greeting)")
