@@ -3,11 +3,6 @@ import DependencyEngineTesting
 import Testing
 
 @Suite(.timeLimit(.minutes(5))) struct LivenessTests {
-    private func pass(seconds: Int, of clock: ManualClock) async throws {
-        try await clock.sleepers(atLeast: 1)
-        clock.advance(by: .seconds(seconds))
-    }
-
     @Test("a worker restarts with a delay when its heartbeats end")
     func heartbeat() async throws {
         let (contexts, continuation) = AsyncStream.makeStream(of: WorkerContext.self)
@@ -21,11 +16,11 @@ import Testing
             let context = try #require(await contexts.first { _ in true })
             try await engine.ready(["a"])
             for _ in 0..<5 {
-                try await self.pass(seconds: 9, of: clock)
+                try await clock.pass(seconds: 9)
                 context.heartbeat()
             }
             #expect(await engine.report()["a"]?.failureCount == 0)
-            try await self.pass(seconds: 10, of: clock)
+            try await clock.pass(seconds: 10)
             try await until(engine) { $0["a"]?.state == .backingOff }
             #expect(await engine.report()["a"]?.lastError == "it sent no heartbeat for 10.0 seconds")
         }
@@ -44,7 +39,7 @@ import Testing
             engine,
             clock in
             try await engine.ready(["a"])
-            for _ in 0..<2 { try await self.pass(seconds: 10, of: clock) }
+            try await clock.pass(.seconds(20), patience: .milliseconds(10))
             #expect(await engine.report()["a"]?.state == .ready)
             while await engine.report()["a"]?.state == .ready {
                 try Task.checkCancellation()

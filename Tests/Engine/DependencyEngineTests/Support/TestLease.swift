@@ -11,9 +11,16 @@ final class TestLease: Sendable {
         let state = Watched.make(State.held)
         /// Set this to lose the lease without waking its holder, as when its timer is late.
         let hasExpired = Locked(false)
+        private let timeToStop: Duration
         private let onEnd: @Sendable (_ isUnused: Bool) -> Void
 
-        fileprivate init(token: UInt64, timeAfterCancellation: Duration?, onEnd: @escaping @Sendable (Bool) -> Void) {
+        fileprivate init(
+            token: UInt64,
+            timeAfterCancellation: Duration?,
+            timeToStop: Duration,
+            onEnd: @escaping @Sendable (Bool) -> Void
+        ) {
+            self.timeToStop = timeToStop
             (self.token, self.timeAfterCancellation, self.onEnd) = (token, timeAfterCancellation, onEnd)
         }
 
@@ -27,7 +34,7 @@ final class TestLease: Sendable {
 
         func untilLost() async throws -> Duration {
             try await self.until(.lost)
-            return .zero
+            return self.timeToStop
         }
 
         private func until(_ wanted: State) async throws {
@@ -38,10 +45,12 @@ final class TestLease: Sendable {
 
     private let latest = Locked<Tenure?>(nil)
     private let journal: Journal
+    private let timeToStop: Duration
     private let timeAfterCancellation: Duration?
 
     /// Creates a lease that writes a line such as `released 1` or `expires 1` at the end of each tenure.
-    init(_ journal: Journal, timeAfterCancellation: Duration? = .seconds(3_600)) {
+    init(_ journal: Journal, timeAfterCancellation: Duration? = .seconds(3_600), timeToStop: Duration = .zero) {
+        self.timeToStop = timeToStop
         (self.journal, self.timeAfterCancellation) = (journal, timeAfterCancellation)
     }
 
@@ -70,7 +79,11 @@ final class TestLease: Sendable {
 
     private func beginTenure() -> Tenure {
         let token = (self.tenure?.token ?? 0) + 1
-        let tenure = Tenure(token: token, timeAfterCancellation: self.timeAfterCancellation) {
+        let tenure = Tenure(
+            token: token,
+            timeAfterCancellation: self.timeAfterCancellation,
+            timeToStop: self.timeToStop
+        ) {
             [journal = self.journal] in
             journal.append("\($0 ? "released" : "expires") \(token)")
         }

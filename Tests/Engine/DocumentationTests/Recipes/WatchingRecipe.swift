@@ -65,10 +65,12 @@ func measuredEngine() -> Engine {
         let clock = ManualClock()
         let engine = Engine(metrics: factory, clock: clock)
         try await engine.install([
-            .computed(Resource<Void?>("degraded")) { WorkerContext.current?.degraded("so that its metric exists") }
+            .computed(Resource<Void?>("degraded")) { WorkerContext.current?.degraded("so that its metric exists") },
+            .periodic("periodic", every: .seconds(1)) {},
         ])
         let run = Task { try await engine.run() }
         try await engine.ready("degraded")
+        try await clock.pass(.seconds(1))
         engine.shutdown()
         try await run.value
         let labels =
