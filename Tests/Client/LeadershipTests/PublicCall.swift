@@ -139,6 +139,7 @@ struct PublicCall: Sendable {
 
     private static let leaseCalls: [PublicCall] = [
         .init("func release()") { await $0.held?.release() },
+        .init("func simulateHandoverRequest()") { $0.held?.simulateHandoverRequest() },
         .init("func untilLost()") { try await $0.held?.untilLost() },
         .init("func untilRequested()") { try await $0.held?.untilRequested() },
         .init("func standalone(") { _ in HeldLease.standalone().lose() },

@@ -1,0 +1,115 @@
+import Testing
+
+@testable import DependencyEngine
+
+@Suite struct MachineStepDownTests {
+    /// Returns a machine in which `leader` holds a lease of 30 s.
+    private func leading(_ workers: Manifold...) throws -> MachineRig {
+        var rig = try MachineRig([declare("leader", readiness: .signalled)] + workers)
+        rig.started("leader")
+        rig.send(.holdsPermit, from: "leader")
+        rig.signalReady("leader")
+        rig.send(.stepsDown(after: .seconds(30)), from: "leader")
+        return rig
+    }
+
+    private func worker(_ name: String, needs: [String] = ["leader"], budget: Int? = nil, isJob: Bool = false)
+        -> Manifold
+    {
+        declare(
+            name,
+            needs: needs,
+            readiness: isJob ? .signalled : .started,
+            policy: .exact(budget: budget),
+            isJob: isJob
+        )
+    }
+
+    /// Lets each start of these workers fail. Returns after how many seconds the leader has stepped down.
+    private func fail(_ names: String..., for seconds: Int = 300, in rig: inout MachineRig) -> Int? {
+        for second in 0...seconds {
+            for name in names where rig.state(name) == .starting { rig.failed(name) }
+            rig.advance(.zero)
+            if rig.state("leader") != .ready { return second }
+            rig.advance(.seconds(1))
+        }
+        return nil
+    }
+
+    @Test("the leader steps down after one duration, and with a penalty", arguments: ["scheduler", "database"])
+    func failing(name: String) throws {
+        var rig = try self.leading(
+            self.worker("database", needs: []),
+            self.worker("takeover", isJob: true),
+            self.worker("scheduler", needs: ["takeover", "database"])
+        )
+        rig.started("takeover")
+        rig.signalReady("takeover")
+        if name == "scheduler" { rig.started("database") }
+        #expect(self.fail(name, in: &rig) == 30)
+        #expect(rig.machine.stopFollowsFailure(rig.id("leader")))
+        rig.ended("takeover", "leader")
+        #expect(rig.state("leader") == .starting)
+    }
+
+    @Test("a working tenant, an operator's park, or the lack of workers keeps the lease", arguments: 0...2)
+    func keeping(kind: Int) throws {
+        var rig = try self.leading(self.worker("north"), self.worker("south", isJob: kind == 2))
+        rig.started("south")
+        if kind == 1 {
+            rig.send(.request(.park, rig.id("south")))
+            rig.ended("south")
+        } else if kind == 2 {
+            rig.signalReady("south")
+            rig.failed("north")
+            try rig.update(removing: ["north"])
+        }
+        #expect(self.fail(kind == 2 ? "south" : "north", in: &rig) == nil)
+    }
+
+    @Test("a long attempt after some failures is not interrupted, unless it fails too")
+    func longAttempt() throws {
+        var rig = try self.leading(self.worker("migration", isJob: true))
+        #expect(self.fail("migration", for: 2, in: &rig) == nil)
+        rig.started("migration")
+        rig.advance(.seconds(3_600))
+        #expect(rig.state("leader") == .ready)
+        rig.failed("migration")
+        rig.advance(.zero)
+        #expect(rig.state("leader") == .stopping)
+    }
+
+    @Test("a periodic worker counts as failing while its last round has failed", arguments: [false, true])
+    func periodic(recovers: Bool) throws {
+        var rig = try self.leading(self.worker("task").with(\.form, .periodic))
+        rig.started("task")
+        rig.send(.awaitsRounds(Cadence(interval: .seconds(10))), from: "task")
+        var count = 0
+        for _ in 0..<100 where rig.state("leader") == .ready {
+            rig.advance(.seconds(1))
+            guard rig.take().contains("round of task") else { continue }
+            count += 1
+            rig.send(.roundEnded(recovers && count % 3 == 0 ? nil : MachineFailure(Broken())), from: "task")
+        }
+        #expect((rig.state("leader") == .ready) == recovers)
+    }
+
+    @Test(
+        "a host steps down at once if all its workers are parked, and campaigns again when one may start",
+        arguments: 0...1
+    )
+    func parked(remedy: Int) throws {
+        var rig = try self.leading(self.worker("scheduler", budget: 2), self.worker("mailer", needs: ["scheduler"]))
+        #expect(self.fail("scheduler", in: &rig) == 1)
+        rig.ended("leader")
+        rig.advance(.seconds(3_600))
+        #expect(rig.report["leader"]?.reason?.hasSuffix("parked after their failures: scheduler") == true)
+        if remedy == 0 {
+            rig.send(.request(.resume, rig.id("scheduler")))
+        } else {
+            try rig.install([self.worker("new")])
+        }
+        rig.advance(.zero)
+        #expect(rig.state("leader") == .starting)
+    }
+}

@@ -1,0 +1,43 @@
+import DependencyEngine
+import DependencyEngineTesting
+import Testing
+
+@testable import EngineAgent
+
+/// A leadership whose store does not answer.
+private struct BlockedLeadership: StandbyWorker {
+    let beginsAsStandby = true
+
+    func run(_ context: WorkerContext) async {
+        context.waits(for: "the lease")
+        await context.stop.wait()
+    }
+}
+
+@Test(
+    "a leadership without its store is excused only beside other work",
+    .timeLimit(.minutes(1)),
+    arguments: [
+        ("server", nil, true), ("server", ["server", "task"], false), ("input", nil, false), ("job", nil, false),
+        ("exporter", nil, false),
+    ] as [(String, [String]?, Bool)]
+)
+func outage(other: String, essential: [String]?, isHealthy: Bool) async throws {
+    let (leader, resource) = (Resource<Void>("leader"), Resource<Void>(other))
+    let graph = Graph {
+        Manifold(leader) { BlockedLeadership() }.readiness(.signalled).with(\.form, .permit)
+        Manifold.job("task", needs: leader, .all(of: other == "input" ? [resource] : [])) { _, _ in }
+        switch other {
+        case "job": Manifold.job(other) {}
+        case "exporter": Manifold.constant(resource, ()).outermost()
+        default: Manifold.constant(resource, ())
+        }
+    }
+    try await withEngine(graph) { engine in
+        try await until(engine) { $0[other]?.state == .ready && $0["leader"]?.reason?.hasSuffix("the lease") == true }
+        let health = await engine.runner.health(engine.report(), HealthRules(essential: essential))
+        #expect(health.isHealthy == isHealthy && health.isReady == isHealthy)
+        #expect(health.summary.contains("1 degraded") == (other == "server"))
+        #expect(health.cause?.worker == "leader")
+    }
+}
