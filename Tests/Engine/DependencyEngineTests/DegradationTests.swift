@@ -97,4 +97,13 @@ import Testing
             #expect(reason.hasPrefix("<secret>x") && reason.utf8.count == 256)
         }
     }
+
+    @Test("a standalone context reports each degradation")
+    func standalone() {
+        let journal = Journal()
+        let context = WorkerContext.standalone(degraded: { journal.append($0 ?? "fine") })
+        context.degraded("slow")
+        context.degraded(nil)
+        #expect(journal.lines == ["slow", "fine"])
+    }
 }
