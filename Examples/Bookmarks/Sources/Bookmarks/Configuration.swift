@@ -14,7 +14,7 @@ struct Configuration: AgentSettings {
     }
 
     struct Tidier: Codable, Sendable, Equatable {
-        var seconds = 60.0
+        var interval = Duration.seconds(60)
     }
 
     static let restartKeys = ["directory"]
@@ -29,8 +29,8 @@ struct Configuration: AgentSettings {
         guard (0...60).contains(self.database.busySeconds) else {
             throw ConfigurationError(#""database.busySeconds" must be between 0 and 60"#)
         }
-        guard (1...86_400).contains(self.tidier.seconds) else {
-            throw ConfigurationError(#""tidier.seconds" must be between 1 and 86400"#)
+        guard self.tidier.interval >= .seconds(1) else {
+            throw ConfigurationError(#""tidier.interval" must be at least 1s"#)
         }
     }
 }

@@ -14,43 +14,21 @@ extension Input where Self == Resource<Int> {
 extension Manifold {
     /// The HTTP server. It keeps its port open while tenants come, restart and go.
     static func http(_ settings: Setting<Configuration.HTTP>) -> Manifold {
-        .service(.http, needs: settings, .tenants) { settings, tenants in
-            HTTPServer(settings, makeRouter(tenants))
-        } provides: {
-            $0.port.current
+        let (port, setter) = Watched.make(0)
+        return .service(.http, needs: settings, .tenants) { settings, tenants in
+            Application(
+                router: makeRouter(tenants),
+                configuration: ApplicationConfiguration(address: .hostname(settings.host, port: Int(settings.port))),
+                onServerRunning: { channel in
+                    setter.set(channel.localAddress?.port ?? 0)
+                    WorkerContext.current?.ready()
+                },
+                logger: Logger.current
+            )
+        } provides: { _ in
+            port.current
         }
         .readiness(.signalled(within: .seconds(30)))
-    }
-}
-
-/// A Hummingbird application and its port. The application writes to the logger of its worker.
-struct HTTPServer: Service {
-    /// The port of the server, or 0 until the port is bound.
-    let port: Watched<Int>
-    private let application: any Service
-
-    init(_ settings: Configuration.HTTP, _ router: Router<BasicRequestContext>) {
-        let (port, setter) = Watched.make(0)
-        self.port = port
-        self.application = Application(
-            router: router,
-            configuration: ApplicationConfiguration(address: .hostname(settings.host, port: Int(settings.port))),
-            onServerRunning: { channel in
-                setter.set(channel.localAddress?.port ?? 0)
-                WorkerContext.current?.ready()
-            },
-            logger: Logger.current
-        )
-    }
-
-    func run() async throws {
-        // A task of its own runs on Swift's threads. On the engine's, Hummingbird can deadlock when it is cancelled.
-        let task = Task { try await self.application.run() }
-        try await withTaskCancellationHandler {
-            try await task.value
-        } onCancel: {
-            task.cancel()
-        }
     }
 }
 
@@ -71,6 +49,7 @@ func makeRouter(_ tenants: Tenants) -> Router<BasicRequestContext> {
         try await tenants.withStore(of: context.parameters.require("name")) { try await $0.all() }
     }
     tenant.post("bookmarks") { request, context in
+        UsageExporter.countRequest()
         // Read the body first, so that a slow client does not delay a restart of the tenant.
         let bookmark = try await request.decode(as: Bookmark.self, context: context)
         let added = try await tenants.withStore(of: context.parameters.require("name")) { try await $0.add(bookmark) }

@@ -15,6 +15,11 @@ extension Graph {
     }
 }
 
+extension Input where Self == Resource<Void> {
+    /// The job that creates the directory for the databases.
+    static var setup: Self { .init("setup") }
+}
+
 extension Input where Self == Resource<Tenants> {
     static var tenants: Self { .init("tenant-manager") }
 }
@@ -22,7 +27,7 @@ extension Input where Self == Resource<Tenants> {
 extension Manifold {
     /// Adds the tenants that already have a database, and lets the server add and remove others.
     static func tenants(_ settings: Setting<Configuration>) -> Manifold {
-        .computed(.tenants, needs: .engine, settings.directory) { engine, directory in
+        .computed(.tenants, needs: .engine, settings.directory, .setup) { engine, directory, _ in
             let tenants = Tenants(engine: engine, directory: URL(filePath: directory), settings: settings)
             try await tenants.addExisting()
             return tenants
@@ -43,7 +48,6 @@ actor Tenants {
     }
 
     func addExisting() async throws {
-        try FileManager.default.createDirectory(at: self.directory, withIntermediateDirectories: true)
         for file in try FileManager.default.contentsOfDirectory(atPath: self.directory.path)
         where file.hasSuffix(".sqlite") {
             do { try await self.add(String(file.dropLast(".sqlite".count))) } catch {

@@ -37,8 +37,13 @@ extension Engine {
         try await BookmarkStore.migrate(store.queue)
         for _ in 0..<3 { _ = try await store.add(Bookmark(url: "https://swift.org", title: "Swift")) }
         let tenant = Graph.tenant(file: URL(filePath: "unused"), Setting(self.settings))
-        try await withEngine(tenant.replacing(.database, with: store.queue)) { _ in
-            while try await store.all().count > 1 { try Task.checkCancellation() }
+        let clock = ManualClock()
+        try await withEngine(tenant.replacing(.store, with: store).only("tidier"), clock: clock) { _ in
+            try await clock.pass(.seconds(1))
+            _ = try await store.add(Bookmark(url: "https://swift.org", title: "Swift"))
+            #expect(try await store.all().count == 2)
+            try await clock.pass(.seconds(60))
+            #expect(try await store.all().count == 1)
         }
     }
 
@@ -48,18 +53,18 @@ extension Engine {
         let file = URL(filePath: self.settings.directory).appending(path: "north.sqlite")
         self.settings.database.busySeconds = 0
         let clock = ManualClock()
-        try await withEngine(Graph.tenant(file: file, Setting(self.settings)), clock: clock) { engine in
-            try await clock.sleepers(atLeast: 1)
+        try await withEngine(Graph.tenant(file: file, Setting(self.settings)), clock: clock, failing: ["tidier"]) {
+            engine in
+            try await clock.pass(.seconds(1))
             let other = try DatabaseQueue(path: file.path)
             try await other.writeWithoutTransaction { database in
                 // In this mode, the connection keeps its lock until it is closed.
                 try database.execute(sql: "PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE; COMMIT")
             }
-            clock.advance(by: .seconds(60))
+            try await clock.pass(.seconds(60))
             try await until(engine) { $0["tidier"]?.degraded != nil }
             try other.close()
-            try await clock.sleepers(atLeast: 1)
-            clock.advance(by: .seconds(60))
+            try await clock.pass(.seconds(60))
             try await until(engine) { $0["tidier"]?.degraded == nil && $0["tidier"]?.generation == 1 }
         }
     }
@@ -99,7 +104,7 @@ extension Engine {
             let graph = try await ReloadableGraph(self.settings, in: engine, graph: Bookmarks.graph)
             try await engine.value(of: .tenants).add("north")
             try await engine.ready("http", "tenants")
-            self.settings.tidier.seconds = 5
+            self.settings.tidier.interval = .seconds(5)
             #expect(try await graph.reload(self.settings).restarted == ["tenants/north/tidier"])
             self.settings.http.host = "localhost"
             #expect(try await graph.reload(self.settings).restarted == ["http"])

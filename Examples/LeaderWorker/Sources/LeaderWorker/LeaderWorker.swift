@@ -1,10 +1,15 @@
 import DependencyEngine
+import Foundation
 import HoldfastClient
 import HoldfastLeadership
 import Logging
 
 extension Input where Self == Resource<HeldLease> {
     static var leadership: Self { .init("leadership") }
+}
+
+extension Input where Self == Resource<Database> {
+    static var database: Self { .init("database") }
 }
 
 extension Input where Self == Resource<Takeover> {
@@ -17,6 +22,14 @@ extension Input where Self == Resource<Store> {
 
 extension Input where Self == Resource<Server> {
     static var server: Self { .init("server") }
+}
+
+/// Stands in for a database that all hosts share.
+actor Database {
+    /// The times at which reports were written.
+    private(set) var reports: [Date] = []
+
+    func writeReport() throws { self.reports.append(Date()) }
 }
 
 /// What a new leader has found out. A real job would load the previous leader's state, or point a name at this host.
@@ -38,7 +51,8 @@ struct Server {
     func answer(tenant: String) async throws -> String {
         do {
             // The lease is not released while this closure runs, and its loss cancels the closure.
-            return try await self.engine.withValue(of: .store.under(tenant), within: .seconds(5)) { store in
+            return try await self.engine.withValue(of: .store.under("tenants/\(tenant)"), within: .seconds(5)) {
+                store in
                 "serving \(store.tenant) with token \(store.token)"
             }
         } catch is EngineError {
@@ -49,7 +63,9 @@ struct Server {
 
 extension Graph {
     @GraphBuilder static var service: Graph {
-        Manifold.leadership(.leadership) {
+        Manifold.computed(.database) { Database() }
+        // A host that cannot open its database does not campaign.
+        Manifold.leadership(.leadership, needs: .database) { _ in
             Election("service", client: try LeaseClient(.loadFromEnvironment()), as: Contender(for: .seconds(10)))
         }
         // This job runs once in each tenure, and the lease also covers the workers that need it.
@@ -58,29 +74,20 @@ extension Graph {
             return Takeover(token: lease.token)
         }
         // The lease covers the tenants that this job installs. They are removed when the tenure ends.
-        Manifold.job("tenants", needs: .takeover, .engine) { takeover, engine in
-            for tenant in takeover.tenants {
-                try await engine.update(prefix: tenant) {
-                    Manifold.constant(.store, Store(tenant: tenant, token: takeover.token))
+        Manifold.job("installer", needs: .takeover, .engine) { takeover, engine in
+            try await engine.update(prefix: "tenants") {
+                for tenant in takeover.tenants {
+                    Graph(prefix: tenant) { Manifold.constant(.store, Store(tenant: tenant, token: takeover.token)) }
                 }
             }
         }
-        Manifold.computed(.server, needs: .engine) { engine in Server(engine: engine) }
-    }
-}
-
-/// Stands in for the clients, and sends one request every second.
-struct Requests: Worker {
-    let server: Server
-
-    func run(_ context: WorkerContext) async throws {
-        try await context.untilStopped {
-            while true {
-                let answer = try await self.server.answer(tenant: "north")
-                context.logger.info("\(answer)")
-                try await context.clock.sleep(for: .seconds(1))
-            }
+        // The stored time keeps a new leader from repeating the report of the same day.
+        Manifold.periodic("report", every: .seconds(86_400), needs: .leadership, .database) { _, database in
+            try await database.writeReport()
+        } lastRun: { _, database in
+            await database.reports.last
         }
+        Manifold.computed(.server, needs: .engine) { engine in Server(engine: engine) }
     }
 }
 
@@ -89,7 +96,11 @@ struct LeaderWorker {
     static func main() async throws {
         let engine = try await Engine {
             Graph.service
-            Manifold("requests", needs: .server) { server in Requests(server: server) }
+            // Stands in for the clients.
+            Manifold.periodic("requests", every: .seconds(1), needs: .server) { server in
+                let answer = try await server.answer(tenant: "north")
+                Logger.current.info("\(answer)")
+            }
         }
         await engine.runAndExit()
     }

@@ -17,13 +17,31 @@ import Testing
 
                 let (held, lose) = HeldLease.standalone(token: token)
                 grant(held)
-                try await engine.ready("tenants")
+                try await engine.ready("installer")
                 #expect(try await server.answer(tenant: "north") == "serving north with token \(token)")
 
                 lose()
                 try await until(engine) { $0["leadership"]?.standby == true }
-                #expect(await engine.report()["south/store"] == nil)
+                #expect(await engine.report()["tenants/south/store"] == nil)
             }
         }
+    }
+
+    @Test("the leader writes one report a day, even if it hands the lease over and gets it back")
+    func dailyReport() async throws {
+        let (leadership, grant) = Manifold.standaloneLeadership(.leadership)
+        let (database, clock) = (Database(), ManualClock())
+        let graph = try Graph.service.replacing(leadership).replacing(.database, with: database).only("report")
+        try await withEngine(graph, clock: clock) { engine in
+            for _ in 1...4 {
+                let held = HeldLease.standalone().held
+                grant(held)
+                try await engine.ready("report")
+                try await clock.pass(.seconds(10 * 3_600))
+                held.simulateHandoverRequest()
+                try await until(engine) { $0["leadership"]?.standby == true }
+            }
+        }
+        #expect(await database.reports.count == 2)
     }
 }
