@@ -44,4 +44,13 @@ import Testing
         }
         #expect(await database.reports.count == 2)
     }
+
+    @Test("three hosts each get about a third of the tenants")
+    func spreading() {
+        let hosts = ["host-1", "host-2", "host-3"]
+        let leaders = (1...300).map { number in
+            hosts.max { priority(of: $0, for: "tenant-\(number)") < priority(of: $1, for: "tenant-\(number)") }
+        }
+        for host in hosts { #expect((75...125).contains(leaders.count { $0 == host })) }
+    }
 }

@@ -17,6 +17,15 @@ struct Cleaner: Worker {
 }
 
 extension Manifold {
+    static var sessionCleaner: Manifold {
+        .periodic("cleaner", every: .seconds(60), jitter: .seconds(5), needs: .database) { database in
+            try await database.deleteExpiredSessions()
+        }
+        .liveness(.heartbeat(within: .seconds(180)))
+    }
+}
+
+extension Manifold {
     static var supervisedCleaner: Manifold {
         Manifold("cleaner", needs: .database) { database in
             ClosureWorker { context in
@@ -34,6 +43,15 @@ extension Manifold {
 }
 
 @Suite(.timeLimit(.minutes(1))) struct PeriodicRecipe {
+    @Test("an hour has 60 rounds", arguments: [Manifold.sessionCleaner, .supervisedCleaner])
+    func oneHour(cleaner: Manifold) async throws {
+        let (database, clock) = (Database(), ManualClock())
+        try await withEngine([.constant(.database, database), cleaner], clock: clock) { _ in
+            try await clock.pass(.seconds(3_599))
+        }
+        #expect(await database.deletionCount == 60)
+    }
+
     @Test("expired sessions are deleted once a minute")
     func onceAMinute() async throws {
         let (database, clock) = (Database(), ManualClock())
