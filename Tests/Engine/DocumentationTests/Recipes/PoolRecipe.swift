@@ -10,7 +10,7 @@ func pool(size: Setting<Int>, handle: @escaping @Sendable (String) async -> Void
             await provide(queue)
             queue.finish()
         }()
-        await withTaskGroup { group in
+        await withTaskGroup(of: Void.self) { group in
             var running = 0
             for await item in items {
                 while running >= max(size.current, 1), await group.next() != nil { running -= 1 }
