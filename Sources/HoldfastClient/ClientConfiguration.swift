@@ -183,19 +183,23 @@ extension ClientConfiguration {
 
     /// Creates TLS settings that accept only certificates from the trusted authorities.
     package func makeTLSContext() throws(LeaseClientError) -> NIOSSLContext {
-        do {
-            var tls = TLSConfiguration.makeClientConfiguration()
-            tls.minimumTLSVersion = .tlsv12
-            // List the signature algorithms explicitly, because BoringSSL's default list lacks P-521 and Ed25519.
-            tls.verifySignatureAlgorithms = [
-                .ecdsaSecp256R1Sha256, .ecdsaSecp384R1Sha384, .ecdsaSecp521R1Sha512, .ed25519, .rsaPssRsaeSha256,
-                .rsaPssRsaeSha384, .rsaPssRsaeSha512, .rsaPkcs1Sha256, .rsaPkcs1Sha384, .rsaPkcs1Sha512,
-            ]
-            if self.caCertificate != "system" { tls.trustRoots = .certificates(try self.authorities()) }
-            return try NIOSSLContext(configuration: tls)
-        } catch {
+        do { return try Self.makeTLSContext(trusting: self.caCertificate == "system" ? nil : self.authorities()) } catch
+        {
             throw LeaseClientError(.configuration, "\"ca-certificate\" is not a PEM certificate", cause: error)
         }
+    }
+
+    /// - Parameter authorities: nil for those of the system.
+    static func makeTLSContext(trusting authorities: [NIOSSLCertificate]?) throws -> NIOSSLContext {
+        var tls = TLSConfiguration.makeClientConfiguration()
+        tls.minimumTLSVersion = .tlsv12
+        // List the signature algorithms explicitly, because BoringSSL's default list lacks P-521 and Ed25519.
+        tls.verifySignatureAlgorithms = [
+            .ecdsaSecp256R1Sha256, .ecdsaSecp384R1Sha384, .ecdsaSecp521R1Sha512, .ed25519, .rsaPssRsaeSha256,
+            .rsaPssRsaeSha384, .rsaPssRsaeSha512, .rsaPkcs1Sha256, .rsaPkcs1Sha384, .rsaPkcs1Sha512,
+        ]
+        if let authorities { tls.trustRoots = .certificates(authorities) }
+        return try NIOSSLContext(configuration: tls)
     }
 }
 

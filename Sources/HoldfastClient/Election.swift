@@ -22,7 +22,7 @@ public struct Election: Sendable {
 
     /// The lease whose holder is the leader.
     public let lease: Lease
-    package let client: LeaseClient
+    package let source: LeaseSource
     private let contender: Contender
     private let session: LeaseSession?
 
@@ -31,10 +31,19 @@ public struct Election: Sendable {
     /// If a contender with a priority fails or is killed while it leads, the next contender with the same holder name
     /// competes without its priority for 15 s. That time doubles with each failure in a row.
     public init(_ lease: Lease, client: LeaseClient, as contender: Contender = Contender()) {
-        self.lease = lease
-        self.client = client
-        self.contender = contender
-        self.session = nil
+        self.init(lease, source: .cluster(client), as: contender)
+    }
+
+    /// Creates an election whose lease is kept in `store`, such as Kubernetes, instead of a cluster of Holdfast.
+    ///
+    /// The contender cannot have a priority, and the lease no namespace or model. If the store has no record of the
+    /// lease, the first leader begins after one duration of the lease.
+    public init(_ lease: Lease, store: any LeaseStore, as contender: Contender = Contender()) {
+        self.init(lease, source: .store(store), as: contender)
+    }
+
+    package init(_ lease: Lease, source: LeaseSource, as contender: Contender) {
+        (self.lease, self.source, self.contender, self.session) = (lease, source, contender, nil)
     }
 
     /// Creates an election whose lease is held in `session`. The election ends when the session ends.
@@ -43,7 +52,7 @@ public struct Election: Sendable {
     /// the parameters.
     public init(_ lease: Lease, session: LeaseSession, priority: Int = 0, value: String? = nil) {
         self.lease = lease
-        self.client = session.client
+        self.source = .cluster(session.client)
         self.contender = Contender(priority: priority, value: value)
         self.session = session
     }
@@ -67,9 +76,15 @@ public struct Election: Sendable {
             if !hasWarned.withLock({ exchange(&$0, with: !reason.hasHolder) }), !reason.hasHolder {
                 logger?.warning("the lease \(self.lease) waits for the cluster: \(reason)")
             }
+            if case .missingRecord = reason { logger?.notice("waiting for the lease \(self.lease): \(reason)") }
             reportWait(reason)
         }
-        let record = try await FailureRecord(of: self.lease, for: self.contender, client: self.client, onWait: onWait)
+        let record = try await FailureRecord(
+            of: self.lease,
+            for: self.contender,
+            client: self.source.client,
+            onWait: onWait
+        )
         if let time = record?.penalty.end.timeLeft, time > .zero {
             logger?.notice(
                 "waiting for the lease \(self.lease) without a priority for \(time.components.seconds + 1) s, because the last tenure of this holder has failed"
@@ -90,7 +105,7 @@ public struct Election: Sendable {
         onWait: @escaping @Sendable (WaitReason) -> Void
     ) async throws -> HeldLease {
         guard let session = self.session else {
-            return try await self.client.hold(self.lease, slots: slots, as: contender, waiting: waiting, onWait: onWait)
+            return try await self.source.hold(self.lease, slots: slots, as: contender, waiting: waiting, onWait: onWait)
         }
         guard slots == 1 else {
             throw LeaseClientError(.notValid, "an election in a session has no slots: use a client")
@@ -125,7 +140,7 @@ public struct Election: Sendable {
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
             if let onEvent {
-                group.addTask { try await self.client.follow(self.lease) { onEvent(.leader($0)) } }
+                group.addTask { try await self.source.follow(self.lease) { onEvent(.leader($0)) } }
             }
             while true {
                 let (held, record) = try await self.beginTenure { _ in }

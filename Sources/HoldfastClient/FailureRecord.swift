@@ -48,11 +48,11 @@ package struct FailureRecord: Sendable {
     package init?(
         of service: Lease,
         for contender: Contender,
-        client: LeaseClient,
+        client: LeaseClient?,
         until deadline: ContinuousClock.Instant? = nil,
         onWait: (WaitReason) -> Void
     ) async throws {
-        guard contender.priority > 0 else { return nil }
+        guard let client, contender.priority > 0 else { return nil }
         self.client = client
         self.holder = client.configuration.resolving(holder: contender.holder)
         self.isInCluster = contender.holder != Contender.defaultHolder

@@ -54,18 +54,3 @@ extension Contender {
         )
     }
 }
-
-extension LeaseClient {
-    /// Throws an error if this process was started by a `lease run` command or an agent that already holds one of the
-    /// leases for it. Without this check, the process would wait for that lease forever.
-    package func rejectNesting(_ leases: [Lease]) async throws {
-        guard let tokens = LeaseEnvironment.outerTokens,
-            let statuses = try? await self.check(leases.map { CheckRequest($0) }),
-            let own = statuses.first(where: { tokens.split(separator: " ").contains("\($0.token ?? 0)") })
-        else { return }
-        throw LeaseClientError(
-            .leaseHeld,
-            "the lease \(own.lease) is held by the lease run or agent that has started this process: request it in only one of the two"
-        )
-    }
-}

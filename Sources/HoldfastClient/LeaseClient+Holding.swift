@@ -83,6 +83,9 @@ public struct Contender: Sendable, Hashable {
     case pinned(to: String)
     /// The cluster cannot be reached, or cannot grant leases at present. The text describes the problem.
     case unavailable(String)
+    /// A `LeaseStore` had no record of the lease. Somebody may have deleted it while a holder works, so this contender
+    /// has written itself in, and waits this long.
+    case missingRecord(wait: Duration)
 
     /// The reason as a text for users.
     public var description: String {
@@ -91,6 +94,8 @@ public struct Contender: Sendable, Hashable {
         case .pinned(let holder):
             "pinned to \(holder), whose time has passed; an operator can end that with 'holdfast lease unpin'"
         case .unavailable(let problem): problem
+        case .missingRecord(let wait):
+            "its record is new, so the work begins in \(wait.components.seconds) s, when any holder of a deleted record has stopped"
         }
     }
 
@@ -100,7 +105,8 @@ public struct Contender: Sendable, Hashable {
     func error(for lease: Lease) -> LeaseClientError {
         switch self {
         case .held, .pinned: LeaseClientError(.leaseHeld, "the lease \(lease) is \(self)")
-        case .unavailable: LeaseClientError(.timedOut, "the lease \(lease) was not granted in time: \(self)")
+        case .unavailable, .missingRecord:
+            LeaseClientError(.timedOut, "the lease \(lease) was not granted in time: \(self)")
         }
     }
 }

@@ -2,6 +2,7 @@ import ArgumentParser
 import Glibc
 import HoldfastClient
 import HoldfastCommandLine
+import HoldfastExternalPrograms
 import HoldfastRPC
 import HoldfastUtilities
 import HoldfastWire
@@ -103,6 +104,11 @@ extension OutputOptions {
 ///
 /// The file is read again every two seconds, so that long-running commands use new addresses and tokens.
 func withClient<Value: Sendable>(_ body: (LeaseClient) async throws -> Value) async throws -> Value {
+    guard ServiceLease.storeName == nil else {
+        throw CommandError(
+            "only 'lease run' works with HOLDFAST_LEASE_STORE: use 'kubectl get lease', or remove the variable to reach holdfastd"
+        )
+    }
     let client = try LeaseClient(.loadFromEnvironment())
     // Resolve the controllers' host names first, so that slow DNS does not use up the time limit of the first call.
     await client.waitForNames()
@@ -112,6 +118,12 @@ func withClient<Value: Sendable>(_ body: (LeaseClient) async throws -> Value) as
     do { result = .success(try await body(client)) } catch { result = .failure(error) }
     await closeQuickly(client)
     return try result.get()
+}
+
+/// Calls `body` with the store that the environment selects, or else with a client.
+func withLeaseSource<Value: Sendable>(_ body: (LeaseSource) async throws -> Value) async throws -> Value {
+    guard let name = ServiceLease.storeName else { return try await withClient { try await body(.cluster($0)) } }
+    return try await body(.store(LeaseSource.store(named: name)))
 }
 
 /// Closes the client, but does not wait for a slow or unreachable controller to confirm it.

@@ -1,8 +1,15 @@
+import Glibc
+
 /// The settings with which a program claims its lease. They come either from the options of `holdfast lease run`, or
 /// from the program's entry in the configuration of `holdfast-agent`.
 package struct ServiceLease: Sendable {
     package static let defaultDuration = Duration.seconds(30)
     package static let durations = Duration.seconds(2)...Duration.seconds(86_400)
+
+    /// The store that the environment selects instead of a cluster of Holdfast, if any.
+    package static var storeName: String? {
+        getenv("HOLDFAST_LEASE_STORE").map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
+    }
 
     package var duration: Duration
     /// The name under which the service holds the lease. Nil means the default name.

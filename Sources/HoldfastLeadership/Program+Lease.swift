@@ -28,7 +28,7 @@ extension Program {
     /// from 1.
     public func holding(_ election: Election, slots: Int = 1) -> Program {
         self.holding(election.lease, slots: slots) {
-            if slots == 1 { try await election.client.rejectNesting([election.lease]) }
+            if slots == 1 { try await election.source.rejectNesting([election.lease]) }
             return try await election.beginTenure(slots: slots, check: $0, timeToFail: $1, logger: .current, onWait: $2)
         }
     }
@@ -69,9 +69,13 @@ extension Graph {
     /// Connects an agent to the cluster, so that its program plugins can declare `lease:`. The client uses the file
     /// that `ClientConfiguration.loadFromEnvironment()` reads.
     ///
-    /// The graph is empty if this user has no such file. The agent installs the graph only while a program declares a
+    /// With `HOLDFAST_LEASE_STORE=kubernetes` in the environment, the leases are in Kubernetes instead. Otherwise, the
+    /// graph is empty if this user has no such file. The agent installs the graph only while a program declares a
     /// lease. Changes of the file apply within two seconds.
     public static var programLeases: Graph {
+        if let name = ServiceLease.storeName {
+            return [.computed(.programLeases) { SourceLeases(source: .store(try LeaseSource.store(named: name))) }]
+        }
         guard let path = ClientConfiguration.defaultPath, access(path, R_OK) == 0 || getenv("HOLDFAST_CONFIG") != nil
         else { return Graph() }
         return Graph {
@@ -79,17 +83,17 @@ extension Graph {
                 let client = try LeaseClient(.loadFromEnvironment())
                 Logger.current.info("using \(ClientConfiguration.defaultPath ?? path): \(client.configuration)")
                 async let _: Void = client.followConfigurationFile(clock: EngineClock.real)
-                await provide(ClientLeases(client: client))
+                await provide(SourceLeases(source: .cluster(client)))
                 await client.close()
             }
         }
     }
 }
 
-private struct ClientLeases: ProgramLeases {
-    let client: LeaseClient
+private struct SourceLeases: ProgramLeases {
+    let source: LeaseSource
 
     func program(_ program: Program, holding lease: String, on terms: ServiceLease) -> Program {
-        program.holding(Election(Lease(lease), client: self.client, as: Contender(terms)), slots: terms.slots)
+        program.holding(Election(Lease(lease), source: self.source, as: Contender(terms)), slots: terms.slots)
     }
 }

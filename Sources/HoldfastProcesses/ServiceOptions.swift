@@ -65,7 +65,12 @@ package struct ServiceOptions: Sendable {
             ((1...15).contains(self.device?.utf8.count ?? 1), "device", "must have 1 to 15 characters"),
         ]
         if let lease = self.lease {
+            let hasCluster = ServiceLease.storeName == nil
+            let needsCluster = "needs holdfastd, but HOLDFAST_LEASE_STORE is set: remove one of them"
             rules += [
+                (hasCluster || !lease.requestsHandover, "hand-over", needsCluster),
+                (hasCluster || lease.priority == 0, "priority", needsCluster),
+                (hasCluster || lease.slots == 1, "slots", needsCluster),
                 (ServiceLease.durations.contains(lease.duration), "lease-duration", "must be from 2s to 24h"),
                 ((1...64).contains(lease.slots), "slots", "must be 1 to 64"),
                 ((0...100).contains(lease.priority), "priority", "must be 0 to 100"),

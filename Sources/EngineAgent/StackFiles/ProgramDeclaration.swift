@@ -217,7 +217,7 @@ package struct ProgramDeclaration: AgentSettings {
     }
 
     private static let missingCluster =
-        "\"lease\" needs a cluster: put a client configuration into /etc/holdfast/client.json or HOLDFAST_CONFIG, and reload. An agent of your own also needs Graph.programLeases"
+        "\"lease\" needs a cluster: put a client configuration into /etc/holdfast/client.json or HOLDFAST_CONFIG, and reload. In Kubernetes, set HOLDFAST_LEASE_STORE=kubernetes instead. An agent of your own also needs Graph.programLeases"
 
     /// Describes a missing file, user or cluster that would keep the program from starting now. This is only a warning,
     /// because a job or an operator may still provide what is missing.

@@ -94,12 +94,25 @@ struct CommandGuard {
 
     /// Extends the leases until the task is cancelled, so that they stay held even if `lease run` is stopped or killed.
     private static func extend(_ job: Job) async throws {
-        try await withClient { client in
+        try await withLeaseSource { source in
             while true {
-                let requests = job.leases.map {
-                    ClaimRequest($0.key, holder: $0.holder, instance: $0.instance, token: $0.token, for: job.duration)
+                switch source {
+                case .cluster(let client):
+                    let requests = job.leases.map {
+                        ClaimRequest(
+                            $0.key,
+                            holder: $0.holder,
+                            instance: $0.instance,
+                            token: $0.token,
+                            for: job.duration
+                        )
+                    }
+                    _ = try? await client.extend(requests, timeout: min(job.duration / 4, LeaseClient.defaultTimeout))
+                case .store(let store):
+                    for grant in job.leases {
+                        try? await store.act(for: grant.instance, on: grant.lease, releases: false)
+                    }
                 }
-                _ = try? await client.extend(requests, timeout: min(job.duration / 4, LeaseClient.defaultTimeout))
                 try await Task.sleep(for: job.duration / 8, clock: .continuous)
             }
         }
@@ -115,7 +128,15 @@ struct CommandGuard {
         }
         let done = DispatchSemaphore(value: 0)
         Task.detached {
-            _ = try? await withClient { try await $0.revoke(requests) }
+            try? await withLeaseSource { source in
+                switch source {
+                case .cluster(let client): _ = try await client.revoke(requests)
+                case .store(let store):
+                    for grant in job.leases {
+                        try await store.act(for: grant.instance, on: grant.lease, releases: true)
+                    }
+                }
+            }
             done.signal()
         }
         done.wait()

@@ -10,7 +10,7 @@ extension LeaseRun {
     /// Claims the leases, and runs the command while they are held. Throws an error only if the command was not
     /// started.
     func run(
-        _ client: LeaseClient,
+        _ source: LeaseSource,
         _ commandGuard: GuardConnection,
         _ unit: UnitReporter?,
         _ stage: Locked<Stage>
@@ -18,7 +18,7 @@ extension LeaseRun {
         let contender = Contender(self.terms)
         let deadline = self.noWait ? .now : self.timeout.map { ContinuousClock.now + $0.duration }
         let claims = RunClaims(
-            client: client,
+            source: source,
             contender: contender,
             deadline: deadline,
             isQuiet: self.quiet,

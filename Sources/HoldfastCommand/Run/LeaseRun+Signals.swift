@@ -82,7 +82,7 @@ extension LeaseRun {
             let signals = try self.signals()
             let unit = UnitReporter(startTime: self.startTimeout?.duration, isProbed: self.probe != nil)
             Task { try? await unit?.run() }
-            let run = Task { try await withClient { try await self.run($0, commandGuard, unit, stage) } }
+            let run = Task { try await withLeaseSource { try await self.run($0, commandGuard, unit, stage) } }
             Task(executorPreference: commandGuard.thread) {
                 for await (number, isForGroup) in signals {
                     let current = stage.withLock { stage in

@@ -5,7 +5,7 @@ import HoldfastUtilities
 
 /// Claims the leases of one `lease run`, and tells the user what it waits for.
 struct RunClaims: Sendable {
-    let client: LeaseClient
+    let source: LeaseSource
     let contender: Contender
     /// When to stop waiting. Nil if there is no limit.
     let deadline: ContinuousClock.Instant?
@@ -22,7 +22,7 @@ struct RunClaims: Sendable {
         let record = try await FailureRecord(
             of: lease,
             for: self.contender,
-            client: self.client,
+            client: self.source.client,
             until: self.deadline,
             onWait: self.reporter(lease, "the lease \(lease)")
         )
@@ -45,7 +45,7 @@ struct RunClaims: Sendable {
             until: self.deadline
         )
         do {
-            if !areSlots { try await self.client.rejectNesting(leases) }
+            if !areSlots { try await self.source.rejectNesting(leases) }
             let held = try await candidacy.hold { contender, deadline in
                 try await areSlots
                     ? [self.holdAny(leases, as: contender, until: deadline)]
@@ -60,7 +60,7 @@ struct RunClaims: Sendable {
         } catch is CancellationError {
             // If a claim could not be withdrawn, print the warning here. Other errors include this warning in their
             // message, but a `CancellationError` has no message.
-            if let warning = self.client.lastFailedWithdrawal { Notices.print(warning) }
+            if let warning = self.source.client?.lastFailedWithdrawal { Notices.print(warning) }
             throw CancellationError()
         }
     }
@@ -94,7 +94,7 @@ struct RunClaims: Sendable {
         async throws -> HeldLease
     {
         let description = slots.count == 1 ? "the lease \(slots[0])" : "one of the \(slots.count) slots of \(slots[0])"
-        return try await self.client.hold(
+        return try await self.source.hold(
             slots[0],
             slots: slots.count,
             as: contender,
@@ -138,7 +138,7 @@ struct RunClaims: Sendable {
     /// Returns " since TIME" with the time at which the current holder got the lease, or an empty string if that time
     /// is unknown.
     private func since(_ reason: WaitReason, _ lease: Lease) async -> String {
-        guard case .held(_, let token) = reason, let tenure = try? await self.client.history(lease).last,
+        guard case .held(_, let token) = reason, let tenure = try? await self.source.client?.history(lease).last,
             tenure.token == token, let start = tenure.start
         else { return "" }
         return " since \(start.formatted(.iso8601))"

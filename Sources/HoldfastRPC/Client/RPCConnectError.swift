@@ -39,13 +39,13 @@ package struct RPCConnectError: Error, Sendable, CustomStringConvertible {
     package var description: String { self.message }
 
     /// Converts an error that occurred while connecting to `address`, for example an error of SwiftNIO or TLS.
-    init(connecting address: String, cause: any Error) {
+    package init(connecting address: String, cause: any Error, server: String = "controller") {
         switch cause {
         case let error as RPCConnectError: self = error
         case ChannelError.connectTimeout:
             self.init(
                 .timedOut,
-                "\(address) does not respond: is the controller up and the network open?",
+                "\(address) does not respond: is the \(server) up and the network open?",
                 cause: cause
             )
         case NIOSSLError.uncleanShutdown, NIOSSLError.handshakeFailed(.sslError([.eofDuringHandshake])):
@@ -65,7 +65,7 @@ package struct RPCConnectError: Error, Sendable, CustomStringConvertible {
             )
         case let error as NIOConnectionError:
             if let first = error.connectionErrors.first {
-                self.init(connecting: address, cause: first.error)
+                self.init(connecting: address, cause: first.error, server: server)
                 self.cause = error
             } else {
                 self.init(
@@ -75,7 +75,7 @@ package struct RPCConnectError: Error, Sendable, CustomStringConvertible {
                 )
             }
         case let error as IOError where error.errnoCode == ECONNREFUSED:
-            self.init(.unreachable, "\(address) refuses connections: is the controller running?", cause: cause)
+            self.init(.unreachable, "\(address) refuses connections: is the \(server) running?", cause: cause)
             self.isPortClosed = true
         case let error as IOError where error.errnoCode == ECONNRESET || error.errnoCode == EPIPE:
             self.init(.protocolViolation, "\(address) closed the connection", cause: cause)

@@ -1,0 +1,145 @@
+import HoldfastExternalPrograms
+import HoldfastUtilities
+
+/// Where `lease run`, elections and the programs of agents get their leases.
+package enum LeaseSource: Sendable {
+    case cluster(LeaseClient)
+    case store(any LeaseStore)
+
+    /// The most bytes of a holder's name and its value together, in a store.
+    static let mostBytes = 510
+
+    /// Returns the store that `ServiceLease.storeName` selects.
+    package static func store(named name: String) throws(LeaseClientError) -> any LeaseStore {
+        guard name == "kubernetes" else {
+            throw LeaseClientError(
+                .configuration,
+                "HOLDFAST_LEASE_STORE is \(name.quotedForShell): set it to kubernetes, or remove it"
+            )
+        }
+        return try KubernetesLeaseStore.inCluster()
+    }
+
+    package var client: LeaseClient? { if case .cluster(let client) = self { client } else { nil } }
+
+    /// Claims a lease or one of its slots, and extends it until it is released; see `LeaseClient.hold`.
+    package func hold(
+        _ lease: Lease,
+        slots: Int,
+        as contender: Contender,
+        waiting: Duration?,
+        onWait: @escaping @Sendable (WaitReason) -> Void
+    ) async throws -> HeldLease {
+        switch self {
+        case .cluster(let client):
+            return try await client.hold(lease, slots: slots, as: contender, waiting: waiting, onWait: onWait)
+        case .store(let store):
+            try Self.checkForStore(lease, slots: slots, contender)
+            return try await StoreRunner(lease, in: store, as: contender, waiting: waiting, onWait: onWait).hold()
+        }
+    }
+
+    private static func checkForStore(_ lease: Lease, slots: Int, _ contender: Contender) throws(LeaseClientError) {
+        let texts = contender.holder + (contender.value ?? "")
+        let rules = [
+            (
+                contender.priority == 0 && !contender.requestsHandover,
+                "priorities and hand-overs need holdfastd: remove them"
+            ),
+            (slots == 1, "slots need holdfastd: remove them"),
+            (lease == Lease(lease.name), "namespaces and models of leases need holdfastd: remove them"),
+            (ServiceLease.durations.contains(contender.duration), "the duration of a lease must be from 2 s to 24 h"),
+            (!contender.holder.isEmpty && !lease.name.isEmpty, "a lease and its holder need a name"),
+            (
+                texts.utf8.count <= Self.mostBytes && texts.utf8.allSatisfy { $0 >= 0x20 && $0 != 0x7F },
+                "the holder and the value can have at most \(Self.mostBytes) bytes together, and no control characters"
+            ),
+        ]
+        if let (_, problem) = rules.first(where: { !$0.0 }) { throw LeaseClientError(.notValid, problem) }
+    }
+
+    /// Throws an error if this process was started by a `lease run` command or an agent that already holds one of the
+    /// leases for it. Without this check, the process would wait for that lease forever.
+    package func rejectNesting(_ leases: [Lease]) async throws {
+        guard let tokens = LeaseEnvironment.outerTokens, let statuses = try? await self.check(leases),
+            let own = statuses.first(where: { tokens.split(separator: " ").contains("\($0.token ?? 0)") })
+        else { return }
+        throw LeaseClientError(
+            .leaseHeld,
+            "the lease \(own.lease) is held by the lease run or agent that has started this process: request it in only one of the two"
+        )
+    }
+
+    private func check(_ leases: [Lease]) async throws -> [LeaseStatus] {
+        switch self {
+        case .cluster(let client): return try await client.check(leases.map { CheckRequest($0) })
+        case .store(let store):
+            var statuses: [LeaseStatus] = []
+            for lease in leases {
+                statuses.append(LeaseStatus(lease, try await store.call { try await $0.read(lease.name) }))
+            }
+            return statuses
+        }
+    }
+
+    /// Calls `body` with the current status of a lease, and again whenever its holder has changed.
+    func follow(_ lease: Lease, _ body: @escaping @Sendable (LeaseStatus) -> Void) async throws {
+        switch self {
+        case .cluster(let client): try await client.follow(lease) { body($0) }
+        case .store(let store):
+            let latest = Locked<LeaseStatus?>(nil)
+            let report = { @Sendable (record: LeaseRecord?) in
+                let status = LeaseStatus(lease, record)
+                if latest.withLock({ exchange(&$0, with: status) }) != status { body(status) }
+            }
+            while true {
+                do {
+                    report(try await store.call { try await $0.read(lease.name) })
+                    try await store.call(within: .seconds(600)) { try await $0.watch(lease.name, onChange: report) }
+                } catch let error where !error.endsWaitForStore {}
+                try await ClientLoop.deadlines.sleep(for: .seconds(1))
+            }
+        }
+    }
+}
+
+extension LeaseStatus {
+    fileprivate init(_ lease: Lease, _ record: LeaseRecord?) {
+        self.init(lease)
+        guard let record, let holder = record.holder else { return }
+        (self.holder, self.instance, self.token, self.value, self.matches) = (
+            holder, record.instance, record.token, record.value, true
+        )
+    }
+}
+
+extension LeaseStore {
+    /// Calls the store on another thread, and stops waiting for it after `limit` or after a cancellation.
+    fileprivate func call<Value: Sendable>(
+        within limit: Duration = LeaseClient.defaultTimeout,
+        _ body: @escaping @Sendable (Self) async throws -> Value
+    ) async throws -> Value {
+        let result = FirstResult<Value>()
+        let task = Task.detached(executorPreference: StoreExecutor()) {
+            do { result.complete(.success(try await body(self))) } catch { result.complete(.failure(error)) }
+        }
+        let timer = ClientLoop.deadlines.schedule(after: limit) {
+            result.complete(.failure(LeaseClientError(.timedOut, "the store has not answered in time")))
+        }
+        defer {
+            ClientLoop.deadlines.cancel(timer)
+            task.cancelElsewhere()
+        }
+        return try await result.valueUnlessCancelled()
+    }
+
+    /// Extends or releases a lease that another process has held, if its record still names this instance.
+    package func act(for instance: String, on name: String, releases: Bool) async throws {
+        try await self.call { store in
+            while let record = try await store.read(name), record.isHeld(by: instance) {
+                try Task.checkCancellation()
+                if try await store.write(releases ? record.released : record, to: name) != nil { return }
+            }
+        }
+    }
+}

@@ -1,0 +1,332 @@
+import HoldfastHolding
+import HoldfastUtilities
+
+/// Decides how one contender gets, extends and releases a lease in a `LeaseStore`. This is a value without side effects.
+///
+/// Each write replaces the version that the contender has last seen, so an outdated read can only make a write fail.
+/// The rules are:
+///
+/// - A released lease is taken at once.
+/// - A held lease is taken when its record has been unchanged for its duration, on this contender's clock.
+/// - A missing record may have been deleted while somebody works. The contender writes itself in, and extends the lease
+///   for the longest duration that it knows before it begins. This is its *probation*.
+struct StoreHolding: Sendable {
+    enum Answer: Sendable {
+        case read(LeaseRecord?)
+        case written(version: String)
+        case conflict
+        case failed(String, retryAfter: Duration?)
+    }
+
+    enum Event: Sendable {
+        case timer
+        case answered(request: Int, Answer)
+        /// The watch has reported this record.
+        case observed(LeaseRecord?)
+        case watchEnded(retryAfter: Duration?)
+        case release
+    }
+
+    enum Action: Sendable {
+        /// Sends a request. The answers to all earlier ones no longer matter.
+        case read(request: Int), write(request: Int, LeaseRecord)
+        /// Begins a watch, which replaces an earlier one.
+        case watch, stopWatching
+        case hold(token: UInt64, safeUntil: Uptime)
+        case lose(String)
+        case waits(WaitReason)
+        /// The time to wait for the lease is over.
+        case giveUp
+        case end(isFree: Bool)
+    }
+
+    private enum Phase: Sendable {
+        case contending
+        /// The record names this contender, which may work after a write that was sent at `worksFrom` or later.
+        case owning(token: UInt64, worksFrom: Uptime, renewAt: Uptime)
+        /// Nothing happens until the release.
+        case idle
+        case releasing(until: Uptime)
+        case ended
+    }
+
+    /// How long a contender leaves a lease to others after its own process has released it. Others may only poll.
+    static let courtesy = Duration.seconds(2)
+    /// How long a call that must not wait tries to reach the store.
+    static let shortestPatience = Duration.seconds(5)
+
+    private let own: LeaseRecord
+    private let processPrefix: String
+    private let terms: HoldingTerms
+    private let giveUpAt: Uptime?
+    private let patientUntil: Uptime
+    private var random: SeededGenerator
+    private var phase = Phase.contending
+    /// The latest record, and when this version was first seen.
+    private var seen: (record: LeaseRecord?, since: Uptime)?
+    private var mustRead = true
+    private var pending: (number: Int, sent: Uptime, record: LeaseRecord?)?
+    private var requestCount = 0
+    private var backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(1))
+    private var retryAt = Uptime.zero
+    private var isFailing = false
+    /// When the next watch may begin. Nil while one runs.
+    private var watchAt: Uptime? = .zero
+    private var watchBackoff = ExponentialBackoff(first: .milliseconds(100), longest: .seconds(2))
+    /// The latest attempt to take the lease.
+    private var claim: (token: UInt64, needsProbation: Bool)?
+    /// The token of the tenure whose work has begun.
+    private var heldToken: UInt64?
+    private var largestToken: UInt64 = 0
+    private var longestDuration: Duration
+    private var hasSeenChange = false
+    private var actions: [Action] = []
+
+    /// - Parameters:
+    ///   - own: the holder, instance, duration and value of this contender.
+    ///   - processPrefix: the beginning of the instances that this process uses for the same holder.
+    init(own: LeaseRecord, processPrefix: String, terms: HoldingTerms, waiting: Duration?, seed: UInt64, now: Uptime) {
+        (self.own, self.processPrefix, self.terms, self.longestDuration) = (own, processPrefix, terms, own.duration)
+        (self.giveUpAt, self.patientUntil) = (waiting.map { now + $0 }, now + Self.shortestPatience)
+        self.random = SeededGenerator(seed: seed)
+    }
+
+    /// When `Event.timer` is due.
+    var deadline: Uptime? {
+        let request = self.pending.map { $0.sent + self.timeout } ?? self.nextRequest.map { max($0, self.retryAt) }
+        let limit: Uptime? = if case .releasing(let until) = self.phase { until } else { self.timeToGiveUp }
+        return [request, limit, self.needsWatch ? self.watchAt : nil].compactMap(\.self).min()
+    }
+
+    /// - Parameter unixTime: the microseconds since 1970, which only tokens use.
+    mutating func handle(_ event: Event, now: Uptime, unixTime: UInt64) -> [Action] {
+        if case .ended = self.phase { return [] }
+        switch event {
+        case .timer: break
+        case .answered(let number, let answer): if self.pending?.number == number { self.receive(answer, now: now) }
+        case .observed(let record):
+            guard case .contending = self.phase else { break }
+            self.watchBackoff.reset()
+            self.see(record, now: now)
+        case .watchEnded(let retryAfter):
+            self.watchAt = now + max(self.watchBackoff.next(random: self.random.nextUnit()), retryAfter ?? .zero)
+            if case .contending = self.phase { self.mustRead = true }
+        case .release: self.beginRelease(now: now)
+        }
+        if let pending = self.pending, pending.sent + self.timeout <= now {
+            self.receive(.failed("the store has not answered within \(self.timeout)", retryAfter: nil), now: now)
+        }
+        self.proceed(now: now, unixTime: unixTime)
+        return exchange(&self.actions, with: [])
+    }
+
+    // MARK: What is due
+
+    /// The time limit of a request. A holder has time for a second attempt before its work must stop.
+    private var timeout: Duration {
+        guard self.heldToken != nil else { return Self.shortestPatience }
+        return min(
+            (safeTime(ofGranted: self.own.duration) - self.terms.grace - self.terms.renewAfter) / 2,
+            .seconds(10)
+        )
+    }
+
+    private var nextRequest: Uptime? {
+        switch self.phase {
+        case .idle, .ended: return nil
+        case .releasing: return .zero
+        case .owning(_, _, let renewAt): return self.mustRead ? .zero : renewAt
+        case .contending:
+            guard !self.mustRead, let since = self.seen?.since, let record = self.seen?.record else { return .zero }
+            guard record.holder == nil else { return since + self.duration(of: record) }
+            return record.instance.hasPrefix(self.processPrefix) ? since + Self.courtesy : .zero
+        }
+    }
+
+    private var needsWatch: Bool {
+        guard case .contending = self.phase else { return false }
+        return !self.mustRead && self.pending == nil && self.seen?.record?.holder != nil
+    }
+
+    /// A contender that has seen no change must wait, because otherwise no later one could take a dead holder's lease.
+    private var timeToGiveUp: Uptime? {
+        guard let limit = self.giveUpAt, self.heldToken == nil else { return nil }
+        switch self.phase {
+        case .contending where self.isFailing: return max(limit, self.patientUntil)
+        case .contending:
+            return self.hasSeenChange && self.seen?.record?.holder != nil && self.pending == nil ? limit : nil
+        case .owning(_, let worksFrom, _): return self.isFailing ? max(limit, self.patientUntil, worksFrom) : nil
+        case .idle, .releasing, .ended: return nil
+        }
+    }
+
+    /// The duration of a record from any writer, within limits.
+    private func duration(of record: LeaseRecord) -> Duration {
+        record.duration > .zero ? min(record.duration, .seconds(365 * 86_400)) : self.own.duration
+    }
+
+    // MARK: Requests
+
+    private mutating func proceed(now: Uptime, unixTime: UInt64) {
+        if case .releasing(let until) = self.phase, until <= now { return self.end(isFree: false) }
+        if self.pending == nil, let due = self.nextRequest, max(due, self.retryAt) <= now {
+            self.request(now: now, unixTime: unixTime)
+        }
+        if let time = self.timeToGiveUp, time <= now {
+            self.actions.append(.giveUp)
+            self.beginRelease(now: now)
+            return self.proceed(now: now, unixTime: unixTime)
+        }
+        if self.needsWatch, let time = self.watchAt, time <= now {
+            self.watchAt = nil
+            self.actions.append(.watch)
+        }
+    }
+
+    private mutating func request(now: Uptime, unixTime: UInt64) {
+        guard !self.mustRead else { return self.send(nil, now: now) }
+        var record = self.own
+        record.version = self.seen?.record?.version
+        switch self.phase {
+        case .contending:
+            let needsProbation = self.seen?.record.map { $0.holder == nil && $0.token == 0 } ?? true
+            self.largestToken = max(min(self.largestToken, .max - 1) + 1, unixTime)
+            self.claim = (self.largestToken, needsProbation)
+            record.token = self.largestToken
+            // Whoever takes over from this contender must wait for the rest of its probation too.
+            if needsProbation { record.duration = self.longestDuration }
+        case .owning(let token, let worksFrom, _):
+            record.token = token
+            if now < worksFrom { record.duration = self.longestDuration }
+        case .releasing:
+            guard let stored = self.seen?.record, stored.isHeld(by: self.own.instance) else {
+                return self.end(isFree: true)
+            }
+            guard self.mayWork(under: stored.token) else { return self.end(isFree: false) }
+            record = stored.released
+        case .idle, .ended: return
+        }
+        self.send(record, now: now)
+    }
+
+    /// Whether no earlier holder can still work, so that this tenure may be released.
+    private func mayWork(under token: UInt64) -> Bool {
+        token == self.heldToken || token == self.claim?.token && self.claim?.needsProbation == false
+    }
+
+    private mutating func send(_ record: LeaseRecord?, now: Uptime) {
+        self.requestCount += 1
+        self.pending = (self.requestCount, now, record)
+        self.actions.append(record.map { .write(request: self.requestCount, $0) } ?? .read(request: self.requestCount))
+    }
+
+    private mutating func beginRelease(now: Uptime) {
+        if case .releasing = self.phase { return }
+        self.stopWatching()
+        guard self.claim != nil else { return self.end(isFree: true) }
+        if case .owning = self.phase {} else { self.mustRead = true }
+        self.phase = .releasing(until: now + self.own.duration)
+    }
+
+    private mutating func end(isFree: Bool) {
+        (self.phase, self.pending) = (.ended, nil)
+        self.actions.append(.end(isFree: isFree))
+    }
+
+    private mutating func stopWatching() {
+        guard self.watchAt == nil else { return }
+        self.watchAt = .zero
+        self.actions.append(.stopWatching)
+    }
+
+    // MARK: Answers
+
+    private mutating func receive(_ answer: Answer, now: Uptime) {
+        guard let (_, sent, written) = self.pending.take() else { return }
+        switch answer {
+        case .read(let record):
+            (self.mustRead, self.isFailing) = (false, false)
+            if record?.version != self.seen?.record?.version { self.backoff.reset() }
+            self.see(record, now: now)
+        case .written(let version):
+            guard var record = written else { return }
+            record.version = version
+            (self.seen, self.mustRead, self.isFailing) = ((record, now), false, false)
+            self.backoff.reset()
+            if record.holder == nil { self.end(isFree: true) } else { self.confirm(record, sent: sent, now: now) }
+        case .conflict:
+            // If the record of a holder has changed unnoticed, the watch is broken.
+            if self.seen?.record?.version == written?.version { self.stopWatching() }
+            // The first conflict is followed by a read at once. Further ones come from outdated reads.
+            let delay = self.backoff.next(random: self.random.nextUnit())
+            (self.mustRead, self.isFailing, self.retryAt) = (true, false, self.backoff.failures > 1 ? now + delay : now)
+        case .failed(let problem, let retryAfter):
+            (self.mustRead, self.isFailing) = (true, true)
+            self.retryAt = now + max(self.backoff.next(random: self.random.nextUnit()), retryAfter ?? .zero)
+            if self.heldToken == nil { self.actions.append(.waits(.unavailable(problem))) }
+        }
+    }
+
+    private mutating func see(_ record: LeaseRecord?, now: Uptime) {
+        if self.seen == nil || self.seen?.record?.version != record?.version {
+            if self.seen != nil, record?.holder != nil { self.hasSeenChange = true }
+            self.seen = (record, now)
+        }
+        if let record {
+            self.largestToken = max(self.largestToken, record.token)
+            if record.holder != nil { self.longestDuration = max(self.longestDuration, self.duration(of: record)) }
+        }
+        let isOwn = record?.isHeld(by: self.own.instance) == true
+        switch self.phase {
+        case .owning(let token, _, _) where isOwn && record?.token == token: return
+        case .owning where self.heldToken != nil:
+            self.phase = .idle
+            return self.actions.append(
+                .lose(record?.holder.map { "its record names \($0) now" } ?? "its record was deleted or cleared")
+            )
+        case .owning, .contending: self.phase = .contending
+        case .idle, .releasing, .ended: return
+        }
+        guard let record, let holder = record.holder else { return }
+        // The answer to a claim was lost. Only another write tells how long the lease is safe.
+        if isOwn {
+            self.beginTenure(record.token, now: now)
+        } else {
+            self.actions.append(.waits(.held(by: holder, token: record.token)))
+        }
+    }
+
+    /// Begins a tenure whose record was stored no later than `now`.
+    private mutating func beginTenure(_ token: UInt64, now: Uptime) {
+        self.stopWatching()
+        let probation: Duration? = self.mayWork(under: token) ? nil : self.longestDuration
+        self.phase = .owning(token: token, worksFrom: probation.map { now + $0 } ?? .zero, renewAt: now)
+        if let probation { self.actions.append(.waits(.missingRecord(wait: probation))) }
+    }
+
+    private mutating func confirm(_ record: LeaseRecord, sent: Uptime, now: Uptime) {
+        if case .contending = self.phase { self.beginTenure(record.token, now: now) }
+        guard case .owning(let token, let worksFrom, _) = self.phase, token == record.token else { return }
+        let (safeUntil, renewAt) = (sent + safeTime(ofGranted: self.own.duration), sent + self.terms.renewAfter)
+        self.phase = .owning(
+            token: token,
+            worksFrom: worksFrom,
+            renewAt: sent < worksFrom ? min(renewAt, worksFrom) : renewAt
+        )
+        // After a slow answer, the work would have to stop before the next extension.
+        guard sent >= worksFrom, self.heldToken != nil || now < safeUntil - self.terms.grace else { return }
+        self.heldToken = token
+        self.actions.append(.hold(token: token, safeUntil: safeUntil))
+    }
+}
+
+extension LeaseRecord {
+    func isHeld(by instance: String) -> Bool { self.holder != nil && self.instance == instance }
+
+    /// The record after a release. It keeps the token, so that the next one is larger.
+    var released: LeaseRecord {
+        var record = self
+        (record.holder, record.value) = (nil, nil)
+        return record
+    }
+}
