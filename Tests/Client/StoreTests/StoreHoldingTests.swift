@@ -1,0 +1,116 @@
+import HoldfastTestSupport
+import HoldfastUtilities
+import Testing
+
+@testable import HoldfastClient
+
+@Suite(.timeLimit(.minutes(60))) struct StoreHoldingTests {
+    private var world = StoreWorld(seed: 1)
+
+    /// The whole seconds at which the tenures have begun.
+    private var starts: [Int64] { self.world.starts.map(\.at.components.seconds) }
+
+    @Test("under all faults, no work overlaps, no token falls, and somebody works when the faults have ended")
+    func faults() async throws {
+        try await eachSeed("stores", share: 0.15) { seed in
+            var world = StoreWorld(seed: seed, faultRate: [0.01, 0.1, 0.3][Int(seed % 3)])
+            // A deletion is safe only if no unseen holder has a longer duration.
+            let deletes = world.chance(0.5)
+            for _ in 1...40 {
+                if world.living.count < 4 {
+                    let seconds = deletes ? 10 : [2, 5, 30].randomElement(using: &world.random) ?? 2
+                    world.add(seconds: seconds, waiting: world.chance(0.2) ? .seconds(3) : nil)
+                }
+                world.run(for: .seconds(world.chance(0.3) ? 0.02 : 15) * world.random.nextUnit())
+                guard let index = world.living.randomElement(using: &world.random) else { continue }
+                switch Int.random(in: 0..<8, using: &world.random) {
+                case 0: world.kill(index)
+                case 1, 2: world.release(index)
+                case 3 where deletes: world.delete(leavingEmptyRecord: world.chance(0.3))
+                case 4: world.touch()
+                default: break
+                }
+            }
+            world.faultRate = 0
+            for index in world.living { world.release(index) }
+            let last = world.add(seconds: 10)
+            world.run(for: .seconds(150))
+            #expect(world.working == [last], "seed \(seed)")
+        }
+    }
+
+    @Test("a missing record takes one duration, a released one no time, and a dead holder's its own duration")
+    mutating func takeovers() {
+        let first = self.world.add(seconds: 15)
+        self.world.run(for: .seconds(1))
+        let second = self.world.add(seconds: 30)
+        self.world.run(for: .seconds(19.5))
+        self.world.release(first)
+        self.world.run(for: .seconds(1))
+        self.world.add(seconds: 2)
+        self.world.kill(second)
+        self.world.run(for: .seconds(60))
+        #expect(self.starts == [15, 20, 51])
+    }
+
+    @Test(
+        "after a deletion, a contender waits for the longest duration that it has seen, and so does its successor",
+        arguments: [false, true]
+    )
+    mutating func deletion(isInterrupted: Bool) {
+        let first = self.world.add(seconds: 60)
+        self.world.run(for: .seconds(61))
+        let second = self.world.add(seconds: 2)
+        self.world.run(for: .seconds(1))
+        self.world.kill(first)
+        self.world.delete()
+        self.world.run(for: .seconds(1))
+        if isInterrupted {
+            self.world.release(second)
+            self.world.add(seconds: 2)
+        }
+        self.world.run(for: .seconds(100))
+        #expect(self.starts == [60, isInterrupted ? 123 : 122])
+    }
+
+    @Test("a call that must not wait gives up only after a change, and outlasts a probation and a dead holder")
+    mutating func noWait() {
+        let first = self.world.add(waiting: .zero)
+        self.world.run(for: .seconds(16))
+        let second = self.world.add(waiting: .zero)
+        self.world.run(for: .seconds(5))
+        self.world.kill(first)
+        self.world.add(waiting: .zero)
+        self.world.run(for: .seconds(20))
+        #expect(self.world.giveUps.mapValues(\.components.seconds) == [second: 20])
+        #expect(self.starts == [15, 36])
+    }
+
+    @Test("a call that must not wait gives up after five seconds without a store")
+    mutating func outage() {
+        self.world.faultRate = 1
+        self.world.add(waiting: .zero)
+        self.world.run(for: .seconds(60))
+        #expect(self.world.giveUps.values.map { Int($0.inSeconds.rounded()) } == [5])
+    }
+
+    @Test("a process that has released the lease leaves it to others for two seconds")
+    mutating func courtesy() {
+        let first = self.world.add(process: 7)
+        self.world.run(for: .seconds(20))
+        self.world.release(first)
+        self.world.run(for: .seconds(0.1))
+        self.world.add(process: 7)
+        self.world.run(for: .seconds(5))
+        #expect(self.starts == [15, 22])
+    }
+
+    @Test("only the holder sends requests while nothing happens")
+    mutating func idle() {
+        for _ in 1...3 { self.world.add() }
+        self.world.run(for: .seconds(21))
+        let before = self.world.requestCount
+        self.world.run(for: .seconds(100))
+        #expect(self.world.requestCount - before == 20)
+    }
+}
