@@ -319,6 +319,14 @@ if parts.contains("examples") {
     package.targets += example("LeaderWorker", in: "LeaderWorker", ["HoldfastLeadership"])
     package.targets += example("Quotes", in: "Tutorial", ["DependencyEngine"] + nio)
     package.targets += [
+        .systemLibrary(name: "CLibpq", path: "Examples/PostgresStore/Sources/CLibpq", pkgConfig: "libpq"),
+        .target(
+            name: "PostgresStore",
+            dependencies: ["CLibpq", "HoldfastClient"],
+            path: "Examples/PostgresStore/Sources/PostgresStore",
+            packageAccess: false
+        ),
+        .testTarget(name: "PostgresStoreTests", dependencies: ["PostgresStore"], path: "Examples/PostgresStore/Tests"),
         .target(
             name: "Greeter",
             dependencies: ["DependencyEngine"],
