@@ -150,6 +150,7 @@ faults: build
 	$(SWIFT_RELEASE) --product HoldfastBusyHolder
 	@Clients/python/tests/install
 	$(WITH_PYTHON) Tests/Faults/holders
+	Tests/Faults/kubernetes
 	Tests/Faults/lease-run-faults --rounds $(ROUNDS)
 	$(WITH_PYTHON) Tests/Faults/lease-run-faults --python --rounds $$(($(ROUNDS) / 2))
 	Tests/Faults/cut-off-after-claim

@@ -8,11 +8,16 @@ import ProcessWorkers
 
 /// Keeps competing for leases, and works while it holds them.
 ///
-///     BusyHolder lease|session|election|leadership|tenants
+///     BusyHolder lease|session|election|leadership|tenants|kubernetes
 ///     BusyHolder process PROGRAM ARGUMENT...
 @main struct BusyHolder {
     static func main() async throws {
         let duration = Duration.seconds(Scenario.seconds)
+        if CommandLine.arguments[1] == "kubernetes" {
+            let store = try KubernetesLeaseStore.inCluster()
+            let election = { @Sendable (lease: Lease) in Election(lease, store: store, as: Contender(for: duration)) }
+            return try await Self.runEngine(election) { Self.worker(needing: $0) }
+        }
         let client = try LeaseClient(.loadFromEnvironment())
         let election = { @Sendable (lease: Lease) in Election(lease, client: client, as: Contender(for: duration)) }
         // Start the shared event loops now. A worker that runs a program would otherwise start them later, and their
