@@ -62,8 +62,8 @@ BROWSER_PYTHON := /usr/bin/python3 -B
 WITH_PYTHON := PYTHONDONTWRITEBYTECODE=1 PATH="$(CURDIR)/.build-tools/python/bin:$(CURDIR)/.build/debug:$$PATH"
 
 # The steps of the targets above. Each is a target too. ONLY= takes their names without the prefix.
-STEPS := lint test-engine test-logic test-modules test-cluster test-locks test-compiler-messages test-interface test-processes test-python test-browser \
-	simulate test-holders test-age examples test-packages test-tools test-consumer test-optimized test-daemons test-upgrade test-debian \
+STEPS := lint test-engine test-logic test-modules test-cluster test-locks test-compiler-messages test-interface test-stacks test-pods test-processes \
+	test-python test-browser simulate test-holders test-age examples test-packages test-tools test-consumer test-optimized test-daemons test-upgrade test-debian \
 	test-containers test-sanitized fuzz
 TEST_STEP_NAMES := $(STEPS:test-%=%)
 OTHER_STEPS := build-tests bench-parts bench-juju bench-api bench-peers bench-endurance reference screenshots plugin-sdk
@@ -169,7 +169,7 @@ test: $(if $(filter-out engine,$(or $(ONLY),all)),setup)
 
 # The tests for Python and the browser mostly wait, so the simulator uses the idle time.
 test-all: setup
-	@SEEDS=100 EXAMPLES=examples Scripts/steps $(STRICT_STEPS) test-processes test-python+test-browser+simulate test-holders test-age examples
+	@SEEDS=100 EXAMPLES=examples Scripts/steps $(STRICT_STEPS) test-stacks+test-pods test-processes test-python+test-browser+simulate test-holders test-age examples
 
 # The slow checks of packaging, the tools, the website and outside builds. Run them before a release, and after a change
 # of Package.swift.
@@ -208,18 +208,23 @@ test-modules: build-tests
 test-cluster: build-tests
 	$(SWIFT_TEST) $(call only,ClusterTests)
 
-test-processes: build-tests
-	$(SWIFT_BUILD) --product generate-manual
+test-stacks: build-tests
 	/usr/bin/python3 Tests/Programs/Stacks/schema.py .build/debug/holdfast-agent
 	/usr/bin/python3 Tests/Programs/Stacks/env_files.py .build/debug/holdfast-agent
 	@Tests/Programs/Stacks/install-launchers
 	/usr/bin/python3 -B Tests/Programs/Stacks/spellings.py .build/debug
-	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --procedures
-	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --ipv6 --rounds 5
-	echo 0 1 2 3 4 5 6 7 9 10 | HOLDFAST_PROGRAMS=.build/debug xargs -n 1 -P 4 Tests/Faults/pods --careless --rounds 1 --seed
 	@Scripts/test-setup
 	@Tests/Containers/admin-scripts
 	@Packaging/monitoring/test-alerts
+
+test-pods: build-tests
+	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --procedures
+	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --ipv6 --rounds 5
+	echo 0 1 2 3 4 5 6 7 9 10 | HOLDFAST_PROGRAMS=.build/debug xargs -n 1 -P 4 Tests/Faults/pods --careless --rounds 1 --seed
+
+test-processes: build-tests
+	$(SWIFT_BUILD) --product generate-manual
+	@Tests/Programs/Stacks/install-launchers
 	@Tests/Programs/JujuClient/install
 	@# Linux can give each service of systemd as much processor time as all other tests; see autogroups in sched(7).
 	$(SWIFT_TEST) $(call only,SystemdTests)
