@@ -73,7 +73,8 @@ private struct BlockingStore: LeaseStore {
     func election() async throws {
         let (store, seen) = (MemoryLeaseStore(), FirstResult<String?>())
         try await Election("job", store: store, as: Contender(holder: "a", value: "here")).run { _ in
-            #expect(try await seen.value() == "here")
+            let value = try await seen.value()
+            #expect(value == "here")
         } onEvent: { event in
             if case .leader(let status) = event, status.holder == "a" { seen.complete(.success(status.value)) }
         }

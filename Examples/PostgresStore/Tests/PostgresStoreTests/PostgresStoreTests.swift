@@ -67,7 +67,8 @@ import Testing
                     try await Election("job", store: self.store, as: Contender(holder: name, for: .seconds(5))).run {
                         lease in
                         log.yield(lease.token)
-                        #expect(try self.store.read("job")?.holder == name)
+                        let holder = try self.store.read("job")?.holder
+                        #expect(holder == name)
                     }
                 }
             }
