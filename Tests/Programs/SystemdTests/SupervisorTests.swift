@@ -5,13 +5,14 @@ import Testing
 
 /// Tests the package `holdfast-agent` with the scripts in `Tests/Programs/Stacks`. Each script begins with a
 /// description of the behaviour that it checks.
-@Suite(.slow, .serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct SupervisorTests
-{
+@Suite(.slow, .enabled("needs root and namespaces") { await canCreateNamespaces() }) struct SupervisorTests {
     @Test(
         "a stack behaves as its script describes",
+        .serialized,
         arguments: [
             "example", "files", "commands", "outcomes", "output", "container", "keys", "journal", "leases",
-            "interrupted-job", "one-address-family", "stops", "addresses", "upgrade", "old-files", "variables", "copies",
+            "interrupted-job", "one-address-family", "stops", "addresses", "upgrade", "old-files", "variables",
+            "copies",
         ]
     )
     func script(name: String) async throws {
@@ -22,6 +23,10 @@ import Testing
     }
 
     /// `make test ONLY=debian` repeats these test cases with newer versions of systemd.
-    @Test("the units behave as their scripts describe", arguments: ["units", "private-pids", "controllers"])
+    @Test(
+        "the units behave as their scripts describe",
+        .serialized,
+        arguments: ["units", "private-pids", "controllers"]
+    )
     func units(name: String) async throws { try await self.script(name: name) }
 }
