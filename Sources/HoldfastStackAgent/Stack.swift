@@ -6,7 +6,7 @@ import HoldfastUtilities
 import Logging
 
 /// Decides which programs of a stack start, and when the stack ends. Thread-safe.
-struct Stack: StackRules {
+struct Stack: FileSetRules {
     private let engine: Engine
     /// The programs that the user has named on the command line. If it is empty, all programs run except those with the
     /// key `manual`.
@@ -32,7 +32,7 @@ struct Stack: StackRules {
         async throws -> ConfiguredEngine<NoSettings>
     {
         var source = source
-        source.stack = self
+        source.rules = self
         var configured = try await ConfiguredEngine(
             self.engine,
             settings: settings,
@@ -68,6 +68,10 @@ struct Stack: StackRules {
                 "\(entry.site()): \(entry.name): \(first.site()) declares the same name: rename one of them"
             )
         }
+    }
+
+    func remedyForEmptySet(file: String) -> String {
+        "the stack has no programs: add a line such as 'web: ./server' to \(file)"
     }
 
     func manifold(for entry: ProgramEntry, in programs: ProgramSet) throws -> Manifold {

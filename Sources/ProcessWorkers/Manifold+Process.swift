@@ -70,7 +70,7 @@ extension Manifold {
         )
     }
 
-    private var asProgram: Manifold { self.with(\.isProgram, true) }
+    private var asProgram: Manifold { self.with(\.beginsOnTrial, true) }
 
     private static func start(
         _ program: Program,

@@ -96,7 +96,7 @@ extension EngineMachine {
     func isOnTrial(_ id: ManifoldID, now: Duration) -> Bool {
         let failures = self.nodes[id].failures
         guard let since = self.nodes[id].readySince, !self.nodes[id].isJob,
-            self.nodes[id].manifold?.isProgram == true || failures.inARow > 0
+            self.nodes[id].manifold?.beginsOnTrial == true || failures.inARow > 0
         else { return false }
         return now - since < .seconds(1) + failures.longestShortRun
     }

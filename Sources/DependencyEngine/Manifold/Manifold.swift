@@ -100,8 +100,8 @@ public struct Manifold: Sendable {
     /// restart the worker when only the declaration's location (`site`) has changed. Any real change shows up in
     /// `settings`, which contains the whole declaration.
     package var isFromFile = false
-    /// Whether the worker runs an external program.
-    package var isProgram = false
+    /// Whether a ready worker is trusted only after a second. An external program can be ready as soon as it starts.
+    package var beginsOnTrial = false
     /// The reason to install the manifold as parked, such as a quarantine. Nil if the manifold may start.
     package var parkReason: String?
 

@@ -73,7 +73,7 @@ package struct WorkerSummary: Sendable {
     /// Why the worker is stopping, or why it has stopped if this summary belongs to such an event.
     package var stopReason: StopReason?
 
-    package var isRunningProgram: Bool { self.hasInstance && !self.isDeclaredInCode && !self.hasDoneJob }
+    package var isRunningFromFile: Bool { self.hasInstance && !self.isDeclaredInCode && !self.hasDoneJob }
     package var isFinishedJob: Bool { self.isJob && self.state == .ready }
 }
 

@@ -60,7 +60,7 @@ extension ExternalWorkers {
             graph: (LinkedPlugin, _ origin: String) throws -> Graph
         ) async throws {
             let hasCluster = own.names.contains(Resource<any ProgramLeases>.programLeases.name)
-            if let stack = self.source.stack { return try self.declare(stack, hasCluster: hasCluster) }
+            if let rules = self.source.rules { return try self.declare(rules, hasCluster: hasCluster) }
             for (name, version) in self.versions {
                 guard let plugin = version.sharedObject else { continue }
                 do { self.versions[name]?.graph = try graph(plugin, name) } catch {
@@ -87,16 +87,16 @@ extension ExternalWorkers {
             }
         }
 
-        private mutating func declare(_ stack: any StackRules, hasCluster: Bool) throws {
+        private mutating func declare(_ rules: any FileSetRules, hasCluster: Bool) throws {
             try self.requireAll()
             guard !self.programs.isEmpty else {
                 let file = self.source.path(of: self.source.file ?? ProgramFiles.stackName)
-                let problem = "the stack has no programs: add a line such as 'web: ./server' to \(file)"
+                let problem = rules.remedyForEmptySet(file: file)
                 throw ConfigurationError(([problem] + self.warnings).joined(separator: "; "))
             }
             let set = ProgramSet(self.programs, hasCluster: hasCluster)
-            try stack.check(set)
-            self.declare(set, with: stack.manifold)
+            try rules.check(set)
+            self.declare(set, with: rules.manifold)
             try self.requireAll()
         }
 

@@ -98,7 +98,7 @@ package struct ExternalWorkers: Sendable {
     func read<Settings>(addingTo settings: inout LoadedSettings<Settings>) throws -> Contents {
         var contents = Contents(source: self.source, previous: self.current.versions)
         do { try self.readFiles(into: &contents) } catch {
-            guard self.source.stack == nil, self.installed.withLock({ $0 != nil }) else { throw error }
+            guard self.source.rules == nil, self.installed.withLock({ $0 != nil }) else { throw error }
             contents.versions = contents.previous
             contents.reject(self.source.directory, error)
         }

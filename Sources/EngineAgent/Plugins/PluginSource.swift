@@ -10,7 +10,7 @@ package struct PluginSource: Sendable {
     /// Other files that the user may have meant instead of `file`.
     package var ignored: [String] = []
     /// Set if the files are a stack. One invalid file then rejects all of them.
-    package var stack: (any StackRules)?
+    package var rules: (any FileSetRules)?
 
     package init(directory: String, file: String? = nil) {
         (self.directory, self.file) = (absolutePath(directory), file)
@@ -22,12 +22,14 @@ package struct PluginSource: Sendable {
     func path(of name: String) -> String { (self.directory == "/" ? "/" : self.directory + "/") + name }
 
     /// What messages call a file.
-    func title(of name: String) -> String { self.stack == nil ? "plugin \(name)" : self.path(of: name) }
+    func title(of name: String) -> String { self.rules == nil ? "plugin \(name)" : self.path(of: name) }
 }
 
 /// What `holdfast-agent` adds to the rules for the programs of any agent. Thread-safe.
-package protocol StackRules: Sendable {
+package protocol FileSetRules: Sendable {
     /// Throws if the programs of all files are not a valid stack.
     func check(_ programs: ProgramSet) throws
+    /// Explains that the files declare nothing, and what to add to `file`.
+    func remedyForEmptySet(file: String) -> String
     func manifold(for entry: ProgramEntry, in programs: ProgramSet) throws -> Manifold
 }
