@@ -156,15 +156,16 @@ public final class ManualClock: CallingClock, SteppingClock, Sendable {
         self.state.withLock { $0.engines.append(check) }
     }
 
-    /// Lets time pass from one deadline to the next. Before each step, and at the end, waits until the workers have done
-    /// what is due. So a worker that sleeps for a minute between its rounds does 60 rounds in an hour.
+    /// Lets time pass from one deadline to the next. Before each step, and at the end, waits until the workers have
+    /// done what is due. So a worker that sleeps for a minute between its rounds does 60 rounds in an hour.
     ///
     /// A worker has done what is due when it sleeps on this clock, waits for its stop or its next round, or has ended.
     ///
     /// - Parameters:
     ///   - duration: How far the clock moves.
     ///   - patience: The real time after which the clock moves on without a worker that does none of this, for example
-    ///     because it is stuck. A ready worker that has never slept on this clock, such as a server, gets a tenth of it.
+    ///     because it is stuck. A ready worker that has never slept on this clock, such as a server, gets a tenth of
+    ///     it.
     /// - Throws: `CancellationError`.
     public func pass(_ duration: Duration, patience: Duration = .seconds(5)) async throws {
         let end = self.now.advanced(by: duration)

@@ -20,8 +20,9 @@ extension Manifold {
     /// workers change rejects old fencing tokens. The engine then lets the lease expire, and the process continues.
     ///
     /// To step down, call `HeldLease.release()` on the value. The tenure then ends in the same order. The leader also
-    /// steps down if all workers that need the lease have been failing for one duration of the lease, or if their restart
-    /// policies have parked them all. List in `needs:` what those workers need, so that a host without it does not campaign.
+    /// steps down if all workers that need the lease have been failing for one duration of the lease, or if their
+    /// restart policies have parked them all. List in `needs:` what those workers need, so that a host without it does
+    /// not campaign.
     ///
     /// While another program leads, the manifold waits and counts as healthy, and `Engine.why` names the leader.
     public static func leadership<each I: Input>(

@@ -48,8 +48,8 @@ struct Stack: FileSetRules {
     /// The status with which a program with the key `ends-stack` has ended the stack, if one has.
     var statusOfEndingProgram: Int32? { self.endStatus.withLock { $0 } }
 
-    /// Whether the user has selected this program, and its end stops the stack. That also applies to a single job, as in
-    /// `run migrate`.
+    /// Whether the user has selected this program, and its end stops the stack. That also applies to a single job, as
+    /// in `run migrate`.
     func awaits(_ entry: ProgramEntry) -> Bool {
         entry.declaration.endsStack && self.selection.contains(entry.name)
             || entry.declaration.job && self.selection == [entry.name]

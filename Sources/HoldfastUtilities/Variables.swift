@@ -13,7 +13,8 @@ extension String {
         try self.replacingVariables(text: { $0 }, value: value)
     }
 
-    /// Expands a text of a stack or an option. `$${` stands for `${`. As in a shell, an empty variable gets its fallback.
+    /// Expands a text of a stack or an option. `$${` stands for `${`. As in a shell, an empty variable gets its
+    /// fallback.
     ///
     /// - Throws: `VariableError` for any other use of `${`, and for a variable that is not set and has no fallback.
     package func expandingVariables(_ lookUp: (String) throws -> String?) throws -> String {

@@ -88,8 +88,8 @@ extension EngineRunner {
         }
     }
 
-    /// Returns the workers that a request for these names and prefixes affects. Throws the error that the request itself
-    /// would throw.
+    /// Returns the workers that a request for these names and prefixes affects. Throws the error that the request
+    /// itself would throw.
     package func workers(for request: OperatorRequest, names: [String]) throws(EngineError) -> [String] {
         for name in names { _ = try self.machine.message(for: request, name: name) }
         var seen: Set<String> = []

@@ -11,9 +11,9 @@ public struct EngineConfiguration: Sendable, Hashable {
     public var startDeadline: Duration
     /// The time limit for a whole shutdown. Nil means that only the limits of each worker apply, which is the default.
     ///
-    /// The engine keeps the last fifth of this time, at most 5 s, for releasing leases and for stopping the workers that
-    /// are `Manifold.outermost()`. It cancels slow workers twice that long before the end. A lease whose covered work has
-    /// not ended is left to expire.
+    /// The engine keeps the last fifth of this time, at most 5 s, for releasing leases and for stopping the workers
+    /// that are `Manifold.outermost()`. It cancels slow workers twice that long before the end. A lease whose covered
+    /// work has not ended is left to expire.
     public var shutdownDeadline: Duration?
     /// The seed for the random part of restart delays. With the same seed, a test gets the same delays in each run.
     public var seed: UInt64

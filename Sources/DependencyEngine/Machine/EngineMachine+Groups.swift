@@ -1,7 +1,8 @@
 /// The members of a `ResourceGroup`, and the manifolds that need the group.
 ///
 /// Each dependent has one input for each member. These inputs are added and removed when members or dependents are
-/// installed or uninstalled. They are optional, unless the dependent requires any one member, such as a copy of a program.
+/// installed or uninstalled. They are optional, unless the dependent requires any one member, such as a copy of a
+/// program.
 struct MachineGroup: Sendable {
     let name: String
     var members: Set<ManifoldID> = []

@@ -153,7 +153,8 @@ extension EngineMachine {
         self.schedules[self.nodes[id].name]?.isRequested = true
     }
 
-    /// Called before a manifold is removed for good. One that ends with a tenure keeps its schedule for the next tenure.
+    /// Called before a manifold is removed for good. One that ends with a tenure keeps its schedule for the next
+    /// tenure.
     mutating func forgetSchedule(of id: ManifoldID) {
         guard !self.schedules.isEmpty, self.nodes[id].manifold?.tenures.allSatisfy({ self.tenures[$0] != nil }) == true
         else { return }

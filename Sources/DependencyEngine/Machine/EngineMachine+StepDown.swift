@@ -20,7 +20,8 @@ struct LeaderChecks: Sendable {
     var leaders: [ManifoldID: Leader] = [:]
     var abstentions: [ManifoldID: Abstention] = [:]
     var nextCheck: Duration?
-    /// After a check of many manifolds, the next one must wait. So the checks use only a small part of the engine's time.
+    /// After a check of many manifolds, the next one must wait. So the checks use only a small part of the engine's
+    /// time.
     var earliestCheck = Duration.zero
 
     /// Asks for a check as soon as possible.

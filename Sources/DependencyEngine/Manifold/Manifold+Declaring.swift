@@ -323,8 +323,9 @@ private struct HostedService<Hosted: Service>: Worker {
     let service: Hosted
 
     func run(_ context: WorkerContext) async throws {
-        // A task of its own runs on Swift's threads. In a task that prefers an executor, `merge` of swift-async-algorithms
-        // can deadlock when it is cancelled, and most services use it through `cancelOnGracefulShutdown()`.
+        // A task of its own runs on Swift's threads. In a task that prefers an executor, `merge` of
+        // swift-async-algorithms can deadlock when it is cancelled, and most services use it through
+        // `cancelOnGracefulShutdown()`.
         try await Task { try await self.service.run() }.valueForwardingCancellation
     }
 }

@@ -112,7 +112,8 @@ public struct Manifold: Sendable {
     /// library `EngineAgent`.
     public func quarantinable() -> Manifold { self.with(\.isQuarantinable, true) }
 
-    /// Returns a copy whose worker starts before all others, and stops after them. Use this for an exporter of telemetry.
+    /// Returns a copy whose worker starts before all others, and stops after them. Use this for an exporter of
+    /// telemetry.
     ///
     /// When the engine starts, the other workers wait until this one is ready or has failed, but at most five seconds.
     /// They do not depend on it, so they keep running if it fails, and it does not count for an agent's health. Its

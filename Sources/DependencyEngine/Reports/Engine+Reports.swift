@@ -97,7 +97,8 @@ extension EngineRunner {
         self.machine.ids.values.map(self.machine.summary).filter(\.hasInstance).sorted { $0.name < $1.name }
     }
 
-    /// Returns the report of one manifold with the values that the commands of an agent need, or nil if reports omit it.
+    /// Returns the report of one manifold with the values that the commands of an agent need, or nil if reports omit
+    /// it.
     package func report(of name: String) -> ManifoldReport? {
         guard let id = self.machine.ids[name], self.machine.isReported(id) else { return nil }
         let now = self.clock.elapsed

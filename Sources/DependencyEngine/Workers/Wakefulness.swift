@@ -11,13 +11,13 @@ package enum Wakefulness: Comparable, Sendable {
 
 /// A test clock that moves from deadline to deadline.
 package protocol SteppingClock {
-    /// Registers an engine. `check` first stops counting the work whose state is at most `excused`, and returns the state
-    /// of the rest. It returns nil if the engine no longer exists.
+    /// Registers an engine. `check` first stops counting the work whose state is at most `excused`, and returns the
+    /// state of the rest. It returns nil if the engine no longer exists.
     func addEngine(check: @escaping @Sendable (_ excused: Wakefulness) async -> Wakefulness?)
 }
 
-/// Counts the tasks of one worker that are awake. A task rests while it sleeps on a test clock, or waits for its stop or
-/// its next round.
+/// Counts the tasks of one worker that are awake. A task rests while it sleeps on a test clock, or waits for its stop
+/// or its next round.
 struct AwakeTasks {
     /// The tasks of the user's code, beginning with the start function.
     var own: Int16 = 1

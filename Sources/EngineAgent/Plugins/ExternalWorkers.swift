@@ -14,8 +14,8 @@ package protocol SharedObjectLoader: Sendable {
     func load(_ file: PluginFile, faults: FaultHistory?) throws -> any EnginePlugin.Type
 }
 
-/// Reads a stack, or the plugins of a directory: external programs (see `ProgramFiles`), and shared objects (`NAME.so`) if it has a
-/// loader.
+/// Reads a stack, or the plugins of a directory: external programs (see `ProgramFiles`), and shared objects (`NAME.so`)
+/// if it has a loader.
 ///
 /// A reload calls `read`, `Contents.declare` and `commit`, in this order and from one task. The properties are
 /// thread-safe.
@@ -83,8 +83,8 @@ package struct ExternalWorkers: Sendable {
         }
     }
 
-    /// Reads the variables of the programs among these workers again. Blocks. Returns the function that makes their next
-    /// starts use the new values.
+    /// Reads the variables of the programs among these workers again. Blocks. Returns the function that makes their
+    /// next starts use the new values.
     func rereadVariables(of workers: Set<String>) throws -> @Sendable () -> Void {
         let affected = self.programs.filter { $0.variables.keys.contains(where: workers.contains) }.flatMap(\.workers)
         let updates = try affected.filter { workers.contains($0.workerName) }.map { try $0.rereadVariables() }

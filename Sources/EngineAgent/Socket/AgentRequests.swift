@@ -83,7 +83,8 @@ struct AgentRequests: Sendable {
         }
     }
 
-    /// Returns the engine's detailed report. All requests that arrive while a report is being created share the next one.
+    /// Returns the engine's detailed report. All requests that arrive while a report is being created share the next
+    /// one.
     private func report() async throws -> EngineReport {
         let arrival = Uptime.sinceBoot()
         return try await self.reports.run {

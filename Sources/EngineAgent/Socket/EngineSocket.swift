@@ -130,8 +130,8 @@ struct EngineSocket: Sendable {
         }
     }
 
-    /// Makes a call that waits for a change. Only the end of its connection cancels it. Empty lines show the command that
-    /// the agent still responds.
+    /// Makes a call that waits for a change. Only the end of its connection cancels it. Empty lines show the command
+    /// that the agent still responds.
     private func wait(for method: String, _ parameters: JSONValue, on channel: any Channel) async throws -> [UInt8] {
         @Sendable func send(_ line: [UInt8]) { channel.writeAndFlush(ByteBuffer(bytes: line + [10]), promise: nil) }
         send([])

@@ -87,7 +87,8 @@ package struct ProgramSet {
     }
 
     /// Returns a program's `needs`, and those of the programs with copies among them. The engine passes a lease on only
-    /// through an input that has one provider, so a lease that covers the copies would otherwise not cover this program.
+    /// through an input that has one provider, so a lease that covers the copies would otherwise not cover this
+    /// program.
     private func requiredInputs(of program: ProgramDeclaration) -> [String] {
         var (names, index) = (program.needs, 0)
         while index < names.count {

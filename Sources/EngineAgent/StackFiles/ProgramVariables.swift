@@ -42,7 +42,8 @@ extension ProgramEntry {
         return values
     }
 
-    /// Reads the variables of a program that has started before. Returns the function that makes its next start use them.
+    /// Reads the variables of a program that has started before. Returns the function that makes its next start use
+    /// them.
     func rereadVariables() throws -> @Sendable () -> Void {
         guard let state = self.variables[self.workerName]?.state, case .read = state.withLock({ $0 }) else { return {} }
         let values = try self.readVariables().values

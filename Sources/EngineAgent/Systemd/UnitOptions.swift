@@ -52,8 +52,8 @@ package struct UnitOptions: ParsableArguments {
 
     /// - Parameters:
     ///   - paths: the agent's options that name a file or a directory, with their values.
-    ///   - isOneOfSeveral: whether a host can have other units of this agent. The unit's name then becomes a part of its
-    ///     directories and of its name in the journal.
+    ///   - isOneOfSeveral: whether a host can have other units of this agent. The unit's name then becomes a part of
+    ///     its directories and of its name in the journal.
     ///   - takesOptions: whether the variable `HOLDFAST_OPTIONS` adds options to the command `run`.
     package func print(
         agent: String,

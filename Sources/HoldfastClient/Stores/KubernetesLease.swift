@@ -55,7 +55,8 @@ struct KubernetesLease: Sendable {
         annotations[Annotation.value.rawValue] = record.value.map(JSONValue.string)
         metadata["annotations"] = .object(annotations)
 
-        // client-go compares whole seconds. It would overlook a write within the same second, or after a step of the clock.
+        // client-go compares whole seconds. It would overlook a write within the same second, or after a step of the
+        // clock.
         let previous = spec["renewTime"]?.string.flatMap { try? Date("\($0.prefix(19))Z", strategy: .iso8601) }
         let time = JSONValue.string(
             "\(max(now, previous.map { $0 + 1 } ?? now).formatted(.iso8601).prefix(19)).000000Z"

@@ -28,8 +28,8 @@ public struct LeaseRecord: Sendable, Hashable {
 /// A store needs no clock, and knows no rule of leases. It must never lose a confirmed write, and must never use a
 /// version twice, even after a record was deleted. A read may return an outdated record.
 ///
-/// Each call runs on a thread of its own, so it may block. A call that takes too long is cancelled, and the library goes
-/// on without its result. The library retries after all errors, except for a `LeaseClientError` with the code
+/// Each call runs on a thread of its own, so it may block. A call that takes too long is cancelled, and the library
+/// goes on without its result. The library retries after all errors, except for a `LeaseClientError` with the code
 /// `configuration`, `notValid` or `unauthorized` while it waits for the lease.
 public protocol LeaseStore: Sendable {
     /// Returns the record of a lease with its version, or nil if there is none.
@@ -42,8 +42,8 @@ public protocol LeaseStore: Sendable {
 
     /// Calls `onChange` with the current record, and again after each change, until the task is cancelled.
     ///
-    /// This method may miss changes, and may end at any time. The library then calls it again. The default implementation
-    /// reads the record once a second.
+    /// This method may miss changes, and may end at any time. The library then calls it again. The default
+    /// implementation reads the record once a second.
     func watch(_ name: String, onChange: @escaping @Sendable (LeaseRecord?) -> Void) async throws
 }
 

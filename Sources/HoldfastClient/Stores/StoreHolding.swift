@@ -1,7 +1,8 @@
 import HoldfastHolding
 import HoldfastUtilities
 
-/// Decides how one contender gets, extends and releases a lease in a `LeaseStore`. This is a value without side effects.
+/// Decides how one contender gets, extends and releases a lease in a `LeaseStore`. This is a value without side
+/// effects.
 ///
 /// Each write replaces the version that the contender has last seen, so an outdated read can only make a write fail.
 /// The rules are:
