@@ -43,7 +43,7 @@ public final class ManualClock: CallingClock, SteppingClock, Sendable {
         var calls: [UInt64: Call] = [:]
         var observers: [UInt64: Observer] = [:]
         var lastID: UInt64 = 0
-        var engines: [@Sendable (Wakefulness) async -> Wakefulness?] = []
+        var engines: [@Sendable @concurrent (Wakefulness) async -> Wakefulness?] = []
         /// The number of tasks outside workers that were woken, and do not sleep again yet.
         var awakeCount = 0
         /// The number of `sleepers` that the user's code has begun.
@@ -152,7 +152,7 @@ public final class ManualClock: CallingClock, SteppingClock, Sendable {
         return { _ = self.state.withLock { $0.calls.removeValue(forKey: id) } }
     }
 
-    package func addEngine(check: @escaping @Sendable (Wakefulness) async -> Wakefulness?) {
+    package func addEngine(check: @escaping @Sendable @concurrent (Wakefulness) async -> Wakefulness?) {
         self.state.withLock { $0.engines.append(check) }
     }
 

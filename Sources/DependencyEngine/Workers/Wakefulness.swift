@@ -13,7 +13,7 @@ package enum Wakefulness: Comparable, Sendable {
 package protocol SteppingClock {
     /// Registers an engine. `check` first stops counting the work whose state is at most `excused`, and returns the
     /// state of the rest. It returns nil if the engine no longer exists.
-    func addEngine(check: @escaping @Sendable (_ excused: Wakefulness) async -> Wakefulness?)
+    func addEngine(check: @escaping @Sendable @concurrent (_ excused: Wakefulness) async -> Wakefulness?)
 }
 
 /// Counts the tasks of one worker that are awake. A task rests while it sleeps on a test clock, or waits for its stop
