@@ -24,13 +24,12 @@ import Testing
     /// Runs `pg_ctl`, which refuses to run as root.
     private func control(_ arguments: String) throws {
         let script = """
-            cd "$0" || exit
+            cd '\(self.folder)' || exit
             [ "$(id -u)" != 0 ] || { chown nobody . && set -- setpriv --reuid nobody; }
             "$@" "$(ls /usr/lib/postgresql/*/bin/pg_ctl | tail -n 1)" -D data \(arguments) >/dev/null
             """
-        let process = try Process.run(URL(filePath: "/bin/sh"), arguments: ["-c", script, self.folder])
-        process.waitUntilExit()
-        try #require(process.terminationStatus == 0)
+        // Foundation's `Process` would wait for the server too, which inherits one of its descriptors.
+        try #require(system(script) == 0)
     }
 
     @Test("a write needs the current version, which survives a crash and never repeats")
