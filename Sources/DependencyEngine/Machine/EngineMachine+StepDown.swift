@@ -96,6 +96,11 @@ extension EngineMachine {
             let names = survey.parked.map { self.nodes[$0].name }.sorted().abbreviated()
             let reason = "does not campaign while these workers are parked after their failures: \(names)"
             self.stepDown(holder, "steps down, because no worker that needs it can start")
+            // Parks end with the tenure that has installed their workers, so the next tenure would begin at once.
+            guard survey.parked.allSatisfy({ self.nodes[$0].manifold?.tenures.isEmpty == true }) else {
+                self.backOff(holder, for: leader.patience, isFixed: true)
+                break
+            }
             self.setHold(holder, .parkedByVerdict(reason))
             self.report(.parked, holder, reason: reason)
             self.leaderChecks.abstentions[holder] = .init(parked: survey.parked, users: self.requiredUsers(of: holder))

@@ -112,4 +112,17 @@ import Testing
         rig.advance(.zero)
         #expect(rig.state("leader") == .starting)
     }
+
+    @Test("a host waits for one duration if the parked workers end with its tenure")
+    func parkedTenants() throws {
+        var rig = try self.leading()
+        let tenures = Array(rig.machine.tenures.keys)
+        try rig.install([self.worker("tenant", budget: 1).with(\.tenures, .init(tenures))])
+        #expect(self.fail("tenant", in: &rig) == 0)
+        rig.ended("leader")
+        rig.advance(.seconds(29))
+        #expect(rig.state("leader") == .backingOff)
+        rig.advance(.seconds(1))
+        #expect(rig.state("leader") == .starting)
+    }
 }
