@@ -51,7 +51,7 @@ struct Schedule: Sendable {
         if exchange(&self.isRequested, with: false) { (self.due, self.share, self.notBefore) = (now, 0, now) }
         // After a long pause, count the intervals from now. Otherwise, a second round could follow at once.
         if self.delayedDue < now { self.due = now }
-        self.nextRound = max(self.delayedDue, self.notBefore)
+        self.nextRound = max(self.failuresInARow > 0 ? now : self.delayedDue, self.notBefore)
     }
 
     /// Moves to the first round that has not been missed.

@@ -222,4 +222,12 @@ extension ManualClock {
             gate.open()
         }
     }
+
+    @Test("a restart does not delay a failed round by its jitter")
+    func failedRoundWithJitter() {
+        var schedule = Schedule(interval: .seconds(600), jitter: .seconds(600), due: .zero, share: 0.5)
+        schedule.failuresInARow = 1
+        schedule.resume(with: Cadence(interval: .seconds(600), jitter: .seconds(600)), now: .seconds(330))
+        #expect(schedule.nextRound == .seconds(330))
+    }
 }
