@@ -112,7 +112,8 @@ private struct PeriodicWorker: Worker {
     private func round(_ context: WorkerContext) async throws {
         do {
             try await self.work()
-            context.send(.roundEnded(nil))
+            // A cancelled round can return early without an error. It stays due.
+            if !Task.isCancelled { context.send(.roundEnded(nil)) }
         } catch let error where Task.isCancelled {
             try ignoreAfterCancellation(error, classify: context.classify, logger: context.logger)
         } catch {

@@ -230,4 +230,15 @@ extension ManualClock {
         schedule.resume(with: Cadence(interval: .seconds(600), jitter: .seconds(600)), now: .seconds(330))
         #expect(schedule.nextRound == .seconds(330))
     }
+
+    @Test("a cancelled round stays due, even if it returns without an error")
+    func cancelledRound() async throws {
+        let graph = self.worker(every: 3_600) { if $0 == 1 { try? await self.clock.sleep(for: .seconds(999)) } }
+        try await withEngine(graph, clock: self.clock) { engine in
+            try await self.clock.pass(seconds: 1)
+            try await engine.bounce("database")
+            try await self.clock.pass(seconds: 120)
+        }
+        #expect(self.begins.count == 2)
+    }
 }
