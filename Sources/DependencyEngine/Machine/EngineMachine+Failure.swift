@@ -139,6 +139,7 @@ extension EngineMachine {
         guard case .running(let phase) = self.nodes[id].state else { return }
         let (wasReady, readySince) = (self.nodes[id].isReady, self.nodes[id].readySince)
         if wasReady { self.actions.append(.retract(id)) }
+        if failure.kind == .failed { self.countInterruptedRound(of: id) }
         // Do not keep the phase `ready`, because the output of a failed worker must not be used, even while the worker
         // still runs.
         let failedPhase = phase == .starting ? phase : .started(waitingFor: nil)

@@ -135,6 +135,11 @@ extension EngineMachine {
         self.keep(schedule, of: id, hasFailed: true)
     }
 
+    /// Counts the round of a worker that fails for another reason than the round's error, such as a liveness check.
+    mutating func countInterruptedRound(of id: ManifoldID) {
+        if self.schedule(of: id)?.roundBegan != nil { self.schedules[self.nodes[id].name]?.failuresInARow += 1 }
+    }
+
     private mutating func degradeAfterFailedRound(_ id: ManifoldID) {
         let error = self.nodes[id].failures.lastError.map { ": \($0)" } ?? ""
         self.setDegradation(of: id, to: "its last round has failed\(error)".cut(to: 256))

@@ -116,13 +116,33 @@ import Testing
     @Test("a host waits for one duration if the parked workers end with its tenure")
     func parkedTenants() throws {
         var rig = try self.leading()
-        let tenures = Array(rig.machine.tenures.keys)
-        try rig.install([self.worker("tenant", budget: 1).with(\.tenures, .init(tenures))])
+        let plan = try rig.machine.plan(
+            [self.worker("tenant", budget: 1)],
+            owner: .runTime,
+            replacing: GraphPlan(tenures: Array(rig.machine.tenures.keys))
+        )
+        _ = rig.machine.apply(plan, now: rig.now)
+        rig.advance(.zero)
         #expect(self.fail("tenant", in: &rig) == 0)
         rig.ended("leader")
         rig.advance(.seconds(29))
         #expect(rig.state("leader") == .backingOff)
         rig.advance(.seconds(1))
         #expect(rig.state("leader") == .starting)
+    }
+
+    @Test("a periodic worker counts as failing if each of its rounds hangs until the worker fails")
+    func hangingRounds() throws {
+        var rig = try self.leading(self.worker("task").with(\.form, .periodic))
+        for second in 0..<200 where rig.state("leader") == .ready {
+            if rig.state("task") == .starting {
+                rig.started("task")
+                rig.send(.awaitsRounds(Cadence(interval: .seconds(10))), from: "task")
+            } else if second % 20 == 0, rig.state("task") == .ready {
+                rig.failed("task")
+            }
+            rig.advance(.seconds(1))
+        }
+        #expect(rig.state("leader") == .stopping)
     }
 }
