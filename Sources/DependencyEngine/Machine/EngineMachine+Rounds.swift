@@ -154,7 +154,7 @@ extension EngineMachine {
 
     /// Makes the worker that follows a bounce begin with a round.
     mutating func requestRound(of id: ManifoldID) {
-        guard self.nodes[id].hasInstance || self.nodes[id].retryAt != nil, self.schedule(of: id) != nil else { return }
+        guard self.nodes[id].hasInstance || self.nodes[id].hold != nil, self.schedule(of: id) != nil else { return }
         self.schedules[self.nodes[id].name]?.isRequested = true
     }
 

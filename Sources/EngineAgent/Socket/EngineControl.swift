@@ -144,8 +144,12 @@ package struct EngineControl: Sendable {
             try await self.engine.fail(name, InjectedFault())
         case .bounce:
             if let why = try? await self.engine.why(name), why.state == .parked {
-                if self.bounceStartsParkedWorker { return try await self.execute(.resume, request) }
-                throw Failure.notValid("\(why.name) is parked (\(why.reason)): use the command 'engine resume'")
+                guard self.bounceStartsParkedWorker else {
+                    throw Failure.notValid("\(why.name) is parked (\(why.reason)): use the command 'engine resume'")
+                }
+                // The bounce makes a periodic worker begin with a round.
+                try await self.engine.bounce(name)
+                return try await self.execute(.resume, request)
             }
             try await self.rereadVariables(for: .bounce, names: [name])()
             try await self.engine.bounce(name)

@@ -97,6 +97,41 @@ extension ManualClock {
         #expect(self.begins == [0, 1, 3, 60, 61, 63, 67])
     }
 
+    @Test("a restart does not delay a failed round by its jitter")
+    func failedRoundWithJitter() {
+        var schedule = Schedule(interval: .seconds(600), jitter: .seconds(600), due: .zero, share: 0.5)
+        schedule.failuresInARow = 1
+        schedule.resume(with: Cadence(interval: .seconds(600), jitter: .seconds(600)), now: .seconds(330))
+        #expect(schedule.nextRound == .seconds(330))
+    }
+
+    @Test("a cancelled round stays due, even if it returns without an error")
+    func cancelledRound() async throws {
+        let graph = self.worker(every: 3_600) { if $0 == 1 { try? await self.clock.sleep(for: .seconds(999)) } }
+        try await withEngine(graph, clock: self.clock, failing: ["task"]) { engine in
+            try await self.clock.pass(seconds: 1)
+            try await engine.bounce("database")
+            try await self.clock.pass(seconds: 120)
+        }
+        #expect(self.begins.count == 2)
+    }
+
+    @Test(
+        "a parked worker begins with a round after a bounce, and otherwise keeps its due time",
+        arguments: [false, true]
+    )
+    func parked(isBounced: Bool) async throws {
+        try await withEngine(self.worker(), clock: self.clock) { engine in
+            try await self.clock.pass(seconds: 10)
+            try await engine.park("task")
+            try await self.clock.pass(seconds: 10)
+            if isBounced { try await engine.bounce("task") }
+            try await engine.resume("task")
+            try await self.clock.pass(seconds: 41)
+        }
+        #expect(self.begins == [0, isBounced ? 20 : 60])
+    }
+
     @Test("a delay that a verdict asks for outlasts a restart of an input")
     func verdict() async throws {
         let graph = self.worker { if $0 == 1 { throw Verdict.retry(after: .seconds(100), because: Broken()) } }
@@ -221,24 +256,5 @@ extension ManualClock {
             #expect(self.clock.sleepers == 0)
             gate.open()
         }
-    }
-
-    @Test("a restart does not delay a failed round by its jitter")
-    func failedRoundWithJitter() {
-        var schedule = Schedule(interval: .seconds(600), jitter: .seconds(600), due: .zero, share: 0.5)
-        schedule.failuresInARow = 1
-        schedule.resume(with: Cadence(interval: .seconds(600), jitter: .seconds(600)), now: .seconds(330))
-        #expect(schedule.nextRound == .seconds(330))
-    }
-
-    @Test("a cancelled round stays due, even if it returns without an error")
-    func cancelledRound() async throws {
-        let graph = self.worker(every: 3_600) { if $0 == 1 { try? await self.clock.sleep(for: .seconds(999)) } }
-        try await withEngine(graph, clock: self.clock) { engine in
-            try await self.clock.pass(seconds: 1)
-            try await engine.bounce("database")
-            try await self.clock.pass(seconds: 120)
-        }
-        #expect(self.begins.count == 2)
     }
 }
