@@ -10,6 +10,8 @@ public final class HeldLease: Sendable {
         var sessionVersion: Int64
         /// Why the process must not use the lease any more. Nil while the process may use it.
         package var endReason: String?
+        /// Whether the lease has ended against the will of its holder.
+        package var wasLost = false
         package var isRevoked = false
         /// Whether the lease has ended only because it is about to expire, which means that less than `grace` is left
         /// until `safeUntil`. The program must then stop, but no other holder can get the lease before `safeUntil`.
@@ -274,6 +276,7 @@ public final class HeldLease: Sendable {
         self.change { status in
             isFirst = status.endReason == nil
             if isFirst { status.endReason = reason }
+            if isLoss { status.wasLost = true }
             status.isInGracePeriod = keepsSafeTime && (isFirst || status.isInGracePeriod)
         }
         if isFirst { self.context.monitor.ended(self, lossReason: isLoss ? reason : nil) }

@@ -25,6 +25,7 @@ struct LeasePermit: ProgramPermit {
     var endReason: String { self.held.lossDescription }
     var isEnding: Bool { self.held.reasonToHandOver != nil }
     var isLost: Bool { !self.held.isSafe }
+    var safeTimeLeft: Duration { self.held.status.wasLost ? .zero : self.held.safeUntil - .now }
 
     func changes() -> AsyncStream<Void> { self.held.changes() }
 

@@ -11,6 +11,8 @@ package protocol Permit: Sendable {
     /// How long Swift code may still run after the loss of the permit has cancelled it. Then the process ends. Nil if
     /// late work does no harm; the holder then also does not wait for abandoned work.
     var timeAfterCancellation: Duration? { get }
+    /// How long no other holder can get the permit, unless it is released.
+    var safeTimeLeft: Duration { get }
 
     /// Waits until another holder requests the permit, or until it is lost. Throws `CancellationError`.
     func untilRequested() async throws
@@ -26,6 +28,10 @@ package protocol Permit: Sendable {
     ///     has passed.
     ///   - hasFailed: whether the work has ended because of a problem on this host.
     func end(isUnused: Bool, hasFailed: Bool) async
+}
+
+extension Permit {
+    package var safeTimeLeft: Duration { .zero }
 }
 
 /// The permits under which a task runs. They also apply to the external work that the task starts.

@@ -42,6 +42,8 @@ extension WorkerContext {
         guard let time = coverage.permit.timeAfterCancellation else { return }
         while !coverage.users.isEmpty {
             try await self.clock.forTimers.sleep(for: time)
+            // A shutdown has left the permit to expire. The remaining workers can stop until its safe time ends.
+            if coverage.holder == nil, coverage.permit.safeTimeLeft > time * 2 { continue }
             guard let user = coverage.users.filter(\.isSwiftCode).min(by: { $0.title < $1.title }) else { continue }
             let problem =
                 "\(coverage.permit.endReason), and \(user.title) still runs \(time) after its cancellation: make it end when its task is cancelled"

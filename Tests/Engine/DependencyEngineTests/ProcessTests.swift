@@ -79,4 +79,10 @@ import Testing
             "\(output)"
         )
     }
+
+    @Test("an abandoned worker leaves the exporter its time while the lease is safe")
+    func lateExporter() async throws {
+        let (_, output) = try await self.run("late-exporter", isTerminated: true)
+        #expect(output.contains("exported") && !output.contains("has crashed the process"), "\(output)")
+    }
 }

@@ -25,9 +25,27 @@ import Logging
         func end(isUnused: Bool, hasFailed: Bool) {}
     }
 
+    /// A lease that ends only when its holder gives it up, and that nobody else can get for a long time.
+    private struct SafeLease: Permit {
+        private let hasExpired = FirstResult<Void>()
+
+        let endReason = "it was given up"
+        let isEnding = false
+        let isLost = false
+        let timeAfterCancellation: Duration? = .milliseconds(1)
+        let safeTimeLeft = Duration.seconds(600)
+
+        func untilRequested() async throws { try await self.hasExpired.valueUnlessCancelled() }
+        func untilLost() -> Duration { .zero }
+        func expire() { self.hasExpired.complete(.success(())) }
+        func end(isUnused: Bool, hasFailed: Bool) {}
+    }
+
     private struct Holder: Worker {
+        let lease: any Permit
+
         func run(_ context: WorkerContext) async throws {
-            try await context.run(under: LostLease()) {
+            try await context.run(under: self.lease) {
                 context.ready()
                 await context.stop.wait()
             }
@@ -85,13 +103,26 @@ import Logging
         case "fatal": [Manifold("failing") { ClosureWorker { _ in throw Verdict.fatal(Refused()) } }]
         case "lost-lease":
             [
-                Manifold("leader") { Holder() }.readiness(.signalled),
+                Manifold("leader") { Holder(lease: LostLease()) }.readiness(.signalled),
                 Manifold("writer", needs: Resource<Void>("leader")) { _ in
                     ClosureWorker { _ in
                         LostLease.isWriting.complete(.success(()))
                         self.block()
                     }
                 },
+            ]
+        case "late-exporter":
+            [
+                Manifold("leader") { Holder(lease: SafeLease()) }.readiness(.signalled),
+                Manifold("writer", needs: Resource<Void>("leader")) { _ in ClosureWorker { _ in self.block() } },
+                Manifold("exporter") {
+                    ClosureWorker { context in
+                        await context.stop.wait()
+                        try? await Task.sleep(for: .milliseconds(100))
+                        context.logger.info("exported")
+                    }
+                }
+                .outermost(),
             ]
         default: []
         }
