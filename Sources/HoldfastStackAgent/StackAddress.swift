@@ -44,7 +44,7 @@ struct StackAddress: AgentAddress {
 
     /// Locks the agent's control socket, so that no second agent can use it, and returns its path.
     ///
-    /// - Parameter selection: the programs that the user wants to run.
+    /// - Parameter remedy: what the error advises if an agent already runs.
     func lock(_ location: StackLocation?, remedy: String? = nil) async throws -> String {
         let path = try Self.sockets.choosePath(
             self.socket,
