@@ -44,10 +44,14 @@ import Testing
                 return MetricsWorker(registry: MetricRegistry(prefix: "holdfast_"), sources: sources)
             } provides: {
                 $0.page
-            }
+            },
+            Manifold.periodic("periodic", every: .seconds(60)) {
+            } lastRun: {
+                Date()
+            },
         ])
         let running = Task { try await engine.run() }
-        try await engine.ready(["metrics"])
+        try await engine.ready(["metrics", "periodic"])
         engine.shutdown()
         try await running.value
         let reported = try ScrapedMetrics(String(decoding: registry.text(), as: UTF8.self)).queryNames
