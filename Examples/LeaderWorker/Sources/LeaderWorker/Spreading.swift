@@ -12,11 +12,11 @@ func priority(of host: String, for tenant: String) -> Int {
 }
 
 /// Gives each tenant its own lease. The host with the highest priority for a tenant runs its workers.
-@GraphBuilder func spread(_ tenants: [String], host: String, client: LeaseClient, workers: Graph) -> Graph {
+@GraphBuilder func spread(_ tenants: [String], host: String, client: Resource<LeaseClient>, workers: Graph) -> Graph {
     for tenant in tenants {
         Graph(prefix: tenant) {
             let contender = Contender(priority: priority(of: host, for: tenant), requestsHandover: true)
-            Manifold.leadership(.leadership) { Election(Lease(tenant), client: client, as: contender) }
+            Manifold.leadership(.leadership, needs: client) { Election(Lease(tenant), client: $0, as: contender) }
             workers
         }
     }

@@ -53,4 +53,20 @@ import Testing
         }
         for host in hosts { #expect((75...125).contains(leaders.count { $0 == host })) }
     }
+
+    @Test("the workers of each tenant need that tenant's own leadership")
+    func ownLeaderships() async throws {
+        let client = Resource<LeaseClient>("client")
+        let graph = Graph {
+            Manifold.computed(client) { throw Verdict.park("this test has no cluster") }
+            spread(["north", "south"], host: "a", client: client, workers: [.job("work", needs: .leadership) { _ in }])
+        }
+        try await withEngine(graph) { engine in
+            let report = await engine.report()
+            for tenant in ["north", "south"] {
+                #expect(report["\(tenant)/work"]?.inputs.map(\.name) == ["\(tenant)/leadership"])
+                #expect(report["\(tenant)/leadership"]?.inputs.map(\.name) == ["client"])
+            }
+        }
+    }
 }
