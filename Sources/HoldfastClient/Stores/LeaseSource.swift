@@ -133,12 +133,20 @@ extension LeaseStore {
         return try await result.valueUnlessCancelled()
     }
 
-    /// Extends or releases a lease that another process has held, if its record still names this instance.
-    package func act(for instance: String, on name: String, releases: Bool) async throws {
-        try await self.call { store in
-            while let record = try await store.read(name), record.isHeld(by: instance) {
-                try Task.checkCancellation()
-                if try await store.write(releases ? record.released : record, to: name) != nil { return }
+    /// Extends or releases a lease that another process has held, if its record still names this instance. Tries again
+    /// after errors, until `limit` has passed.
+    package func act(for instance: String, on name: String, releases: Bool, within limit: Duration) async throws {
+        try await self.call(within: limit) { store in
+            var backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(1))
+            while true {
+                var delay = backoff.next(random: .random(in: 0...1))
+                do {
+                    guard let record = try await store.read(name), record.isHeld(by: instance) else { return }
+                    if try await store.write(releases ? record.released : record, to: name) != nil { return }
+                } catch let error where !error.endsWaitForStore {
+                    delay = max(delay, error.requestedDelay ?? .zero)
+                }
+                try await ClientLoop.deadlines.sleep(for: delay)
             }
         }
     }

@@ -154,7 +154,7 @@ actor StoreRunner {
         self.request = self.call(body) { runner, result in
             let answer: StoreHolding.Answer
             do { answer = try result.get() } catch {
-                answer = .failed(error.readableText, retryAfter: (error as? LeaseClientError)?.retryAfter)
+                answer = .failed(error.readableText, retryAfter: error.requestedDelay)
             }
             runner.handle(.answered(request: number, answer))
         }
@@ -170,7 +170,7 @@ actor StoreRunner {
         } completion: { runner, result in
             guard runner.watch.number == number else { return }
             let error: (any Error)? = if case .failure(let error) = result { error } else { nil }
-            runner.handle(.watchEnded(retryAfter: (error as? LeaseClientError)?.retryAfter))
+            runner.handle(.watchEnded(retryAfter: error?.requestedDelay))
         }
     }
 
@@ -220,6 +220,9 @@ extension Task<Void, Never> {
 }
 
 extension Error {
+    /// How long the store has asked to wait before the next call.
+    var requestedDelay: Duration? { (self as? LeaseClientError)?.retryAfter }
+
     /// Whether another call of the store would fail in the same way.
     var endsWaitForStore: Bool {
         (self as? LeaseClientError).map { [.configuration, .notValid, .unauthorized].contains($0.code) } ?? false

@@ -94,6 +94,7 @@ struct CommandGuard {
 
     /// Extends the leases until the task is cancelled, so that they stay held even if `lease run` is stopped or killed.
     private static func extend(_ job: Job) async throws {
+        let timeout = min(job.duration / 4, LeaseClient.defaultTimeout)
         try await withLeaseSource { source in
             while true {
                 switch source {
@@ -107,13 +108,21 @@ struct CommandGuard {
                             for: job.duration
                         )
                     }
-                    _ = try? await client.extend(requests, timeout: min(job.duration / 4, LeaseClient.defaultTimeout))
-                case .store(let store):
-                    for grant in job.leases {
-                        try? await store.act(for: grant.instance, on: grant.lease, releases: false)
-                    }
+                    _ = try? await client.extend(requests, timeout: timeout)
+                case .store(let store): await self.act(for: job, in: store, releases: false, within: timeout)
                 }
                 try await Task.sleep(for: job.duration / 8, clock: .continuous)
+            }
+        }
+    }
+
+    /// Extends or releases all leases at the same time, so that one slow request delays no other.
+    private static func act(for job: Job, in store: any LeaseStore, releases: Bool, within limit: Duration) async {
+        await withDiscardingTaskGroup { group in
+            for grant in job.leases {
+                group.addTask {
+                    try? await store.act(for: grant.instance, on: grant.lease, releases: releases, within: limit)
+                }
             }
         }
     }
@@ -132,9 +141,7 @@ struct CommandGuard {
                 switch source {
                 case .cluster(let client): _ = try await client.revoke(requests)
                 case .store(let store):
-                    for grant in job.leases {
-                        try await store.act(for: grant.instance, on: grant.lease, releases: true)
-                    }
+                    await self.act(for: job, in: store, releases: true, within: LeaseClient.defaultTimeout)
                 }
             }
             done.signal()

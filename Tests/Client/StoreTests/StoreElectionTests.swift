@@ -87,12 +87,12 @@ private struct BlockingStore: LeaseStore {
         let held = try await LeaseSource.store(store).hold("job", slots: 1, as: Contender(), waiting: nil) { _ in }
         held.letExpire()
         let before = try store.read("job")
-        try await store.act(for: "another", on: "job", releases: true)
+        try await store.act(for: "another", on: "job", releases: true, within: .seconds(60))
         #expect(try store.read("job") == before)
-        try await store.act(for: held.instance, on: "job", releases: false)
+        try await store.act(for: held.instance, on: "job", releases: false, within: .seconds(60))
         let extended = try store.read("job")
         #expect(extended?.version != before?.version && extended?.holder == held.holder)
-        try await store.act(for: held.instance, on: "job", releases: true)
+        try await store.act(for: held.instance, on: "job", releases: true, within: .seconds(60))
         #expect(try store.read("job")?.holder == nil)
     }
 
@@ -117,6 +117,43 @@ private struct BlockingStore: LeaseStore {
             Contender(holder: longest, value: "x"), Contender(value: "\n"),
         ] {
             #expect(await !hold("job", contender), "\(contender)")
+        }
+    }
+
+    @Test("a guard repeats a failed release, and gives up at its limit")
+    func guardRetries() async throws {
+        struct Flaky: LeaseStore {
+            let store = MemoryLeaseStore()
+            let failures = Locked(2)
+
+            func read(_ name: String) throws -> LeaseRecord? {
+                if self.failures.withLock({
+                    $0 -= 1; return $0
+                }) >= 0 {
+                    throw LeaseClientError(.unreachable, "busy")
+                }
+                return try self.store.read(name)
+            }
+
+            func write(_ record: LeaseRecord, to name: String) throws -> String? {
+                try self.store.write(record, to: name)
+            }
+        }
+        let flaky = Flaky()
+        let record = LeaseRecord(
+            holder: "a",
+            instance: "1",
+            token: 1,
+            duration: .seconds(9),
+            value: nil,
+            version: try flaky.store.read("other")?.version
+        )
+        try #require(try flaky.store.write(record, to: "other") != nil)
+        try await flaky.act(for: "1", on: "other", releases: true, within: .seconds(60))
+        #expect(try flaky.store.read("other")?.holder == nil)
+        flaky.failures.withLock { $0 = .max }
+        await #expect(throws: LeaseClientError.self) {
+            try await flaky.act(for: "1", on: "other", releases: false, within: .milliseconds(1))
         }
     }
 }
