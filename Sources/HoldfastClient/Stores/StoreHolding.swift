@@ -301,7 +301,9 @@ struct StoreHolding: Sendable {
     private mutating func beginTenure(_ token: UInt64, now: Uptime) {
         self.stopWatching()
         let probation: Duration? = self.mayWork(under: token) ? nil : self.longestDuration
-        self.phase = .owning(token: token, worksFrom: probation.map { now + $0 } ?? .zero, renewAt: now)
+        // A claim that arrives late, after a deletion, can have a smaller token than a holder that came in between.
+        if token < self.largestToken { self.largestToken = min(self.largestToken, .max - 1) + 1 }
+        self.phase = .owning(token: self.largestToken, worksFrom: probation.map { now + $0 } ?? .zero, renewAt: now)
         if let probation { self.actions.append(.waits(.missingRecord(wait: probation))) }
     }
 

@@ -1,3 +1,4 @@
+import HoldfastHolding
 import HoldfastTestSupport
 import HoldfastUtilities
 import Testing
@@ -112,5 +113,36 @@ import Testing
         let before = self.world.requestCount
         self.world.run(for: .seconds(100))
         #expect(self.world.requestCount - before == 20)
+    }
+
+    @Test("a token exceeds one that is ahead of the clock, also if an earlier claim arrives after a deletion")
+    func lateClaim() throws {
+        let own = LeaseRecord(holder: "a", instance: "a/1", token: 0, duration: .seconds(15), value: nil, version: nil)
+        let terms = HoldingTerms(duration: own.duration)
+        var holding = StoreHolding(own: own, processPrefix: "a/", terms: terms, waiting: nil, seed: 1, now: .zero)
+        func written(after event: StoreHolding.Event, at second: Int) -> LeaseRecord? {
+            for case .write(_, let record) in holding.handle(event, now: .seconds(second), unixTime: 100) {
+                return record
+            }
+            return nil
+        }
+        _ = written(after: .timer, at: 0)
+        var late = try #require(written(after: .answered(request: 1, .read(nil)), at: 0))
+        late.version = "2"
+        _ = written(after: .timer, at: 5)
+        _ = written(after: .timer, at: 6)
+        let other = LeaseRecord(
+            holder: "b",
+            instance: "b/1",
+            token: 900,
+            duration: .seconds(15),
+            value: nil,
+            version: "1"
+        )
+        _ = written(after: .answered(request: 3, .read(other)), at: 6)
+        let before = holding
+        #expect(written(after: .observed(late), at: 7)?.token == 901)
+        holding = before
+        #expect(written(after: .observed(other.released), at: 30)?.token == 901)
     }
 }
