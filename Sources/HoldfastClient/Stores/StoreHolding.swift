@@ -107,11 +107,13 @@ struct StoreHolding: Sendable {
         case .answered(let number, let answer): if self.pending?.number == number { self.receive(answer, now: now) }
         case .observed(let record):
             guard case .contending = self.phase else { break }
-            self.watchBackoff.reset()
+            // Each watch begins with the current record, even one that then fails.
+            if record?.version != self.seen?.record?.version { self.watchBackoff.reset() }
             self.see(record, now: now)
         case .watchEnded(let retryAfter):
             self.watchAt = now + max(self.watchBackoff.next(random: self.random.nextUnit()), retryAfter ?? .zero)
-            if case .contending = self.phase { self.mustRead = true }
+            guard case .contending = self.phase else { break }
+            (self.mustRead, self.retryAt) = (true, max(self.retryAt, now + (retryAfter ?? .zero)))
         case .release: self.beginRelease(now: now)
         }
         if let pending = self.pending, pending.sent + self.timeout <= now {

@@ -145,4 +145,15 @@ import Testing
         holding = before
         #expect(written(after: .observed(other.released), at: 30)?.token == 901)
     }
+
+    @Test("watches that end after their first event are repeated more and more slowly")
+    mutating func shortWatches() {
+        self.world.add(seconds: 30)
+        self.world.run(for: .seconds(31))
+        self.world.endsWatches = true
+        self.world.add(seconds: 30)
+        let before = self.world.requestCount
+        self.world.run(for: .seconds(60))
+        #expect(self.world.requestCount - before < 200)
+    }
 }

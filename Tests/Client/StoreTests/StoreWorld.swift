@@ -26,6 +26,8 @@ struct StoreWorld {
     var random: SeededGenerator
     /// The probability of each fault of the network and the store.
     var faultRate: Double
+    /// Whether each watch ends after its first event.
+    var endsWatches = false
     private(set) var now = Duration.zero
     private(set) var record: LeaseRecord?
     private(set) var requestCount = 0
@@ -176,7 +178,9 @@ struct StoreWorld {
             self.requestCount += 1
             self.contenders[index].isWatching = true
             self.send(.delivers(index, .observed(self.record)))
-            if self.chance(self.faultRate) { self.send(.delivers(index, .watchEnded(retryAfter: nil))) }
+            if self.endsWatches || self.chance(self.faultRate) {
+                self.send(.delivers(index, .watchEnded(retryAfter: nil)))
+            }
         case .stopWatching: self.contenders[index].isWatching = false
         case .hold(let token, let safeUntil): self.hold(token, until: safeUntil, by: index)
         // The work needs all its safe time to stop, so a loss changes nothing here.
