@@ -35,6 +35,8 @@ struct StoreHolding: Sendable {
         case watch, stopWatching
         case hold(token: UInt64, safeUntil: Uptime)
         case lose(String)
+        /// An extension has failed for this reason.
+        case explain(String)
         case waits(WaitReason)
         /// The time to wait for the lease is over.
         case giveUp
@@ -266,7 +268,7 @@ struct StoreHolding: Sendable {
         case .failed(let problem, let retryAfter):
             (self.mustRead, self.isFailing) = (true, true)
             self.retryAt = now + max(self.backoff.next(random: self.random.nextUnit()), retryAfter ?? .zero)
-            if self.heldToken == nil { self.actions.append(.waits(.unavailable(problem))) }
+            self.actions.append(self.heldToken == nil ? .waits(.unavailable(problem)) : .explain(problem))
         }
     }
 

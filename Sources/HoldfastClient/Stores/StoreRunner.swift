@@ -119,6 +119,7 @@ actor StoreRunner {
         case .stopWatching: self.stopWatching()
         case .hold(let token, let safeUntil): self.hold(token: token, until: Self.context.start + safeUntil)
         case .lose(let reason): self.held?.end(because: reason)
+        case .explain(let problem): self.held?.recordLogInFailure(problem)
         case .waits(let reason): if exchange(&self.waitReason, with: reason) != reason { self.onWait?(reason) }
         case .giveUp:
             let reason = self.waitReason ?? .unavailable("the store has not answered")

@@ -184,7 +184,7 @@ struct StoreWorld {
         case .stopWatching: self.contenders[index].isWatching = false
         case .hold(let token, let safeUntil): self.hold(token, until: safeUntil, by: index)
         // The work needs all its safe time to stop, so a loss changes nothing here.
-        case .lose, .waits: break
+        case .lose, .explain, .waits: break
         case .giveUp: self.giveUps[index] = self.now
         case .end: self.kill(index)
         }
