@@ -92,12 +92,25 @@ package enum LeaseSource: Sendable {
                 let status = LeaseStatus(lease, record)
                 if latest.withLock({ exchange(&$0, with: status) }) != status { body(status) }
             }
+            // Calls that block would otherwise use more and more threads.
+            let callCount = Locked(0)
+            func call(within limit: Duration, _ body: @escaping @Sendable () async throws -> Void) async throws {
+                guard callCount.withLock({ $0 < 2 }) else { return }
+                callCount.withLock { $0 += 1 }
+                try await store.call(within: limit) { _ in
+                    defer { callCount.withLock { $0 -= 1 } }
+                    try await body()
+                }
+            }
             while true {
+                var delay = Duration.seconds(1)
                 do {
-                    report(try await store.call { try await $0.read(lease.name) })
-                    try await store.call(within: .seconds(600)) { try await $0.watch(lease.name, onChange: report) }
-                } catch let error where !error.endsWaitForStore {}
-                try await ClientLoop.deadlines.sleep(for: .seconds(1))
+                    try await call(within: LeaseClient.defaultTimeout) { report(try await store.read(lease.name)) }
+                    try await call(within: .seconds(600)) { try await store.watch(lease.name, onChange: report) }
+                } catch let error where !error.endsWaitForStore {
+                    delay = max(delay, error.requestedDelay ?? .zero)
+                }
+                try await ClientLoop.deadlines.sleep(for: delay)
             }
         }
     }
