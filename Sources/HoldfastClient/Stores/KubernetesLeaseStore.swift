@@ -14,14 +14,15 @@ public final class KubernetesLeaseStore: LeaseStore {
     /// The limit of a response, or of one event of a watch. Kubernetes allows 256 KiB of annotations.
     static let mostBytes = 1 << 20
     private static let mostKnownObjects = 4_096
+    /// The verbs that have worked, by the directory of their account. An API server that has just started can refuse
+    /// them for a moment. A leadership creates a new store for each tenure, so all stores share this knowledge.
+    private static let permitted = Locked<[String: Set<String>]>([:])
 
     private let client: HTTPSClient
     private let directory: String
     private let namespace: String
     /// The latest object of each name, so that a write needs no read to keep the fields of others.
     private let known = Locked<[String: KubernetesLease]>([:])
-    /// The verbs that have worked. An API server that has just started can refuse them for a moment.
-    private let permitted = Locked<Set<String>>([])
 
     /// Returns a store that uses the pod's service account. It reads the account's token again for each request.
     ///
@@ -53,7 +54,7 @@ public final class KubernetesLeaseStore: LeaseStore {
                 throw Self.missingFile("ca.crt", of: directory)
             }
         }
-        _ = try makeTLS()
+        _ = (try makeTLS(), try Self.word(inFile: "token", of: directory))
         self.client = HTTPSClient(address, on: HoldingContext.withoutClient.loop.eventLoop, makeTLS: makeTLS)
     }
 
@@ -135,31 +136,32 @@ public final class KubernetesLeaseStore: LeaseStore {
         onLine: ((JSONValue) throws -> Void)? = nil
     ) async throws -> JSONValue? {
         try Self.check(name)
-        let token = try Self.word(inFile: "token", of: self.directory)
-        let request = HTTPRequestHead(
+        var request = HTTPRequestHead(
             version: .http1_1,
             method: method,
             uri: "/apis/coordination.k8s.io/v1/namespaces/\(self.namespace)/leases\(path)",
-            headers: [
-                "Authorization": "Bearer \(token)", "Accept": "application/json", "Content-Type": "application/json",
-                "User-Agent": "holdfast",
-            ]
+            headers: ["Accept": "application/json", "Content-Type": "application/json", "User-Agent": "holdfast"]
         )
         var received: [UInt8] = []
         let response: HTTPResponseHead
         do {
+            let token = try Self.word(inFile: "token", of: self.directory)
+            request.headers.add(name: "Authorization", value: "Bearer \(token)")
             response = try await self.client.send(request, body: body?.serialized) { response, bytes in
                 received += bytes.readableBytesView
                 guard received.count <= Self.mostBytes else {
                     throw LeaseClientError(.unknownReply, "the API server has sent more than 1 MiB")
                 }
                 guard let onLine, response.status == .ok else { return }
-                self.permitted.withLock { _ = $0.insert(verb) }
+                self.permit(verb)
                 while let end = received.firstIndex(of: UInt8(ascii: "\n")) {
                     try onLine(try Self.parse(Array(received[..<end])))
                     received.removeSubrange(...end)
                 }
             }
+        } catch let error as LeaseClientError where error.code == .configuration {
+            // The files were readable at first, so they are probably being replaced.
+            throw LeaseClientError(.unreachable, error.message)
         } catch let error where !(error is LeaseClientError || error is CancellationError) {
             let problem = RPCConnectError(
                 connecting: self.client.address.description,
@@ -169,16 +171,18 @@ public final class KubernetesLeaseStore: LeaseStore {
             throw LeaseClientError(.unreachable, problem.message, cause: error)
         }
         guard !(200...299).contains(response.status.code) else {
-            self.permitted.withLock { _ = $0.insert(verb) }
+            self.permit(verb)
             return onLine == nil ? try Self.parse(received) : nil
         }
         let status = try? Self.parse(received)
         if response.status == .conflict || response.status == .notFound && status?["details"]?["kind"] == "leases" {
-            self.permitted.withLock { _ = $0.insert(verb) }
+            self.permit(verb)
             return nil
         }
         throw self.error(for: response, message: status?["message"]?.string, verb: verb)
     }
+
+    private func permit(_ verb: String) { Self.permitted.withLock { _ = $0[self.directory, default: []].insert(verb) } }
 
     private static func parse(_ bytes: [UInt8]) throws -> JSONValue {
         do { return try JSONValue.parse(bytes) } catch {
@@ -189,7 +193,7 @@ public final class KubernetesLeaseStore: LeaseStore {
     private func error(for response: HTTPResponseHead, message: String?, verb: String) -> LeaseClientError {
         let text =
             "Kubernetes has answered \(response.status.code): \((message ?? response.status.reasonPhrase).prefix(400))"
-        let hasWorked = self.permitted.withLock { $0.contains(verb) }
+        let hasWorked = Self.permitted.withLock { $0[self.directory]?.contains(verb) == true }
         var error =
             switch response.status {
             case .forbidden:

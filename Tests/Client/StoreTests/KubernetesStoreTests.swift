@@ -87,6 +87,8 @@ import Testing
             #expect(await failure(.tooManyRequests)?.retryAfter == .seconds(3))
             server.state.withLock { $0.token = "second" }
             #expect(await failure(nil)?.endsWaitForStore == false)
+            try server.write("", to: "token")
+            #expect(await failure(nil)?.endsWaitForStore == false)
             try server.write("second", to: "token")
             #expect(await failure(nil) == nil)
         }
