@@ -11,6 +11,18 @@ package struct ServiceLease: Sendable {
         getenv("HOLDFAST_LEASE_STORE").map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
     }
 
+    /// Explains why a Lease of Kubernetes cannot have this name. A valid name is a DNS subdomain, and safe in a URL.
+    package static func problem(ofKubernetesName name: String) -> String? {
+        let isValid = name.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false).allSatisfy {
+            label in
+            let isAllowed = label.allSatisfy { (0x30...0x39).contains($0) || (0x61...0x7A).contains($0) || $0 == 0x2D }
+            return isAllowed && !label.isEmpty && label.first != 0x2D && label.last != 0x2D
+        }
+        guard !isValid || name.utf8.count > 253 else { return nil }
+        return
+            "cannot be the name of a lease in Kubernetes: use at most 253 lower-case letters, digits, '-' and '.', with a letter or a digit at both ends"
+    }
+
     package var duration: Duration
     /// The name under which the service holds the lease. Nil means the default name.
     package var holder: String?

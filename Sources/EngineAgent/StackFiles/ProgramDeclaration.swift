@@ -193,6 +193,9 @@ package struct ProgramDeclaration: AgentSettings {
             .lease,
             "must have 1 to 512 bytes and no control characters"
         )
+        if ServiceLease.storeName != nil, let problem = ServiceLease.problem(ofKubernetesName: lease) {
+            try Self.require(false, .lease, problem)
+        }
         // The cluster allows 510 bytes for the holder, its instance and the value together.
         try Self.require(self.terms.value?.utf8.count ?? 0 <= 256, .value, "must have at most 256 bytes")
     }

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import HoldfastExternalPrograms
 import HoldfastRPC
 import HoldfastUtilities
 import HoldfastWire
@@ -211,17 +212,8 @@ public final class KubernetesLeaseStore: LeaseStore {
         return error
     }
 
-    /// Throws unless the name is a DNS subdomain, which also makes it safe in a URL.
     static func check(_ name: String) throws(LeaseClientError) {
-        let isValid = name.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false).allSatisfy {
-            label in
-            let isAllowed = label.allSatisfy { (0x30...0x39).contains($0) || (0x61...0x7A).contains($0) || $0 == 0x2D }
-            return isAllowed && !label.isEmpty && label.first != 0x2D && label.last != 0x2D
-        }
-        guard !isValid || name.utf8.count > 253 else { return }
-        throw LeaseClientError(
-            .notValid,
-            "\(String(name.prefix(300)).quotedForShell) cannot be the name of a lease in Kubernetes: use at most 253 lower-case letters, digits, '-' and '.', with a letter or a digit at both ends"
-        )
+        guard let problem = ServiceLease.problem(ofKubernetesName: name) else { return }
+        throw LeaseClientError(.notValid, "\(String(name.prefix(300)).quotedForShell) \(problem)")
     }
 }
