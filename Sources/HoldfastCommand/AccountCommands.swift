@@ -41,7 +41,7 @@ struct NewTokenOptions: ParsableArguments {
     /// - Parameter declaration: the account to add, without its token. Nil to replace the token of an existing account.
     /// - Parameter keepOld: how long the replaced token stays valid.
     func setToken(adding declaration: NewAccount? = nil, keepOld: DurationArgument? = nil) async throws -> Int32 {
-        let own = try ClientConfiguration.loadFromEnvironment()
+        let own = try ClientConfiguration.loadForCommand()
         let saved = self.save.flatMap { try? ClientConfiguration.load(path: $0) }
         if let path = self.save, FileManager.default.fileExists(atPath: path), !Self.isEmptyAndPrivate(path) {
             guard let account = saved?.account, self.isName(of: account) else {
@@ -316,7 +316,7 @@ struct RemoveAccount: ClusterCommand {
 
     func execute() async throws -> Int32 {
         do {
-            let answer = try await call(API.removeAccount, AccountName(name: self.name), as: .loadFromEnvironment())
+            let answer = try await call(API.removeAccount, AccountName(name: self.name), as: .loadForCommand())
             try self.output.print(message: answer, text: "removed \(answer.account)")
             adviseNewSecret(afterRevoking: answer)
         } catch let error as LeaseClientError where error.protocolCode == "not found" {
@@ -338,7 +338,7 @@ struct ListAccounts: ClusterCommand {
     @OptionGroup var output: OutputOptions
 
     func execute() async throws -> Int32 {
-        let answer = try await call(API.listAccounts, NoFields(), as: .loadFromEnvironment())
+        let answer = try await call(API.listAccounts, NoFields(), as: .loadForCommand())
         let rows = answer.accounts.map { account in
             let end = account.oldTokenMilliseconds.map { (Date() + Double($0) / 1_000).formatted(.iso8601) }
             let models = account.models?.map(\.name).joined(separator: ", ") ?? "(all)"

@@ -136,7 +136,7 @@ struct RotateAuthority: ClusterCommand {
     @OptionGroup var output: OutputOptions
 
     func execute() async throws -> Int32 {
-        var configuration = try ClientConfiguration.loadFromEnvironment()
+        var configuration = try ClientConfiguration.loadForCommand()
         guard configuration.trustsOnlyCluster else {
             throw CommandError(
                 "this command changes \"ca-certificate\": use a file that has the cluster's own authority there"

@@ -100,16 +100,23 @@ extension OutputOptions {
     }
 }
 
+extension ClientConfiguration {
+    /// Reads the user's configuration file, unless the environment selects a store instead of a cluster.
+    static func loadForCommand() throws -> ClientConfiguration {
+        guard ServiceLease.storeName == nil else {
+            throw CommandError(
+                "only 'lease run' works with HOLDFAST_LEASE_STORE: use 'kubectl get lease', or remove the variable to reach holdfastd"
+            )
+        }
+        return try .loadFromEnvironment()
+    }
+}
+
 /// Creates a client with the user's configuration file, passes it to `body`, and then closes it.
 ///
 /// The file is read again every two seconds, so that long-running commands use new addresses and tokens.
 func withClient<Value: Sendable>(_ body: (LeaseClient) async throws -> Value) async throws -> Value {
-    guard ServiceLease.storeName == nil else {
-        throw CommandError(
-            "only 'lease run' works with HOLDFAST_LEASE_STORE: use 'kubectl get lease', or remove the variable to reach holdfastd"
-        )
-    }
-    let client = try LeaseClient(.loadFromEnvironment())
+    let client = try LeaseClient(.loadForCommand())
     // Resolve the controllers' host names first, so that slow DNS does not use up the time limit of the first call.
     await client.waitForNames()
     let updates = Task { try await client.followConfigurationFile(clock: .continuous) }
