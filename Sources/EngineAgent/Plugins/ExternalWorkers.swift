@@ -148,7 +148,9 @@ package struct ExternalWorkers: Sendable {
                 contents.programNames += outline.map(\.name)
                 contents.declaredEssential += outline.filter(\.isEssential).map(\.name)
                 var programs = try ProgramFiles.read(file.bytes, path: file.path, directory: self.source.directory)
-                for index in programs.indices { try programs[index].loadVariables(after: variables) }
+                for index in programs.indices {
+                    try programs[index].loadVariables(after: variables, areProtected: self.isProtected)
+                }
                 // Programs often share a file of variables, and so its warnings.
                 for warning in ProgramFiles.likelyMistakes(in: programs) where !contents.warnings.contains(warning) {
                     contents.warnings.append(warning)

@@ -14,6 +14,8 @@ package struct ProgramEntry: Sendable {
     var copy: Int?
 
     // `loadVariables` sets these values.
+    /// Whether other users must be unable to change the files of variables, as for the declaration itself.
+    var hasProtectedFiles = false
     /// The variables of each manifold of the program, by its name.
     var variables: [String: ProgramVariables] = [:]
     /// The program's own `PATH`.

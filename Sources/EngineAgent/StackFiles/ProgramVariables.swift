@@ -53,7 +53,8 @@ extension ProgramEntry {
     /// Checks the variables at the agent's start or at a reload, and decides which copies must restart for them.
     ///
     /// - Parameter previous: the variables of the programs that are installed, by the names of their manifolds.
-    mutating func loadVariables(after previous: [String: ProgramVariables]) throws {
+    mutating func loadVariables(after previous: [String: ProgramVariables], areProtected: Bool = false) throws {
+        self.hasProtectedFiles = areProtected
         for worker in self.workers {
             let old = previous[worker.workerName] ?? ProgramVariables()
             let state = old.state.withLock { $0 }
@@ -145,11 +146,12 @@ extension ProgramEntry {
     private func readFile(at path: String) throws -> EnvFile {
         let bytes: [UInt8]
         do {
+            let url = URL(filePath: path)
             bytes = try PluginFile(
-                path,
-                in: PluginDirectory(path: ""),
+                url.lastPathComponent,
+                in: PluginDirectory(path: url.deletingLastPathComponent().path),
                 largest: ProgramFiles.largestSize,
-                isProtected: false
+                isProtected: self.hasProtectedFiles
             ).bytes
         } catch {
             let problem = self.error(.envFiles, "names \(path), which \(error.problem)")

@@ -94,4 +94,16 @@ import Testing
         #expect(try self.load("A=2", after: first).variables == first.variables)
         #expect(throws: (any Error).self) { try self.load(nil, after: first) }
     }
+
+    @Test("a protected declaration cannot name a file that others may write")
+    func protection() throws {
+        var entry = try self.load("A=1")
+        for path in [self.folder, "\(self.folder)/.env"] {
+            try FileManager.default.setAttributes([.posixPermissions: 0o700], ofItemAtPath: path)
+        }
+        try entry.loadVariables(after: [:], areProtected: true)
+        try FileManager.default.setAttributes([.posixPermissions: 0o666], ofItemAtPath: "\(self.folder)/.env")
+        try entry.loadVariables(after: [:])
+        #expect(throws: ConfigurationError.self) { try entry.loadVariables(after: [:], areProtected: true) }
+    }
 }
