@@ -12,7 +12,9 @@ final class ProgramVariables: Equatable, Sendable {
         /// The program has not started yet. A job may still create its files.
         case unread
         case unreadable
-        case read([String: String])
+        /// `isOutdated` says that an operator has restarted the program. Its next start reads the files again, because
+        /// a job that restarts with it may change them.
+        case read([String: String], isOutdated: Bool = false)
     }
 
     let state: Locked<State>
@@ -35,19 +37,19 @@ extension ProgramEntry {
     /// Returns the variables for a start, and reads them if this is the first one.
     func variablesForStart() throws -> [String: String] {
         let state = self.variables[self.workerName]?.state
-        if case .read(let values)? = state?.withLock({ $0 }) { return values }
+        if case .read(let values, isOutdated: false)? = state?.withLock({ $0 }) { return values }
         state?.withLock { $0 = .unreadable }
         let values = try self.readVariables().values
         state?.withLock { $0 = .read(values) }
         return values
     }
 
-    /// Reads the variables of a program that has started before. Returns the function that makes its next start use
-    /// them.
+    /// Checks the variables of a program that has started before. Returns the function that makes its next start read
+    /// them again.
     func rereadVariables() throws -> @Sendable () -> Void {
         guard let state = self.variables[self.workerName]?.state, case .read = state.withLock({ $0 }) else { return {} }
         let values = try self.readVariables().values
-        return { state.withLock { $0 = .read(values) } }
+        return { state.withLock { $0 = .read(values, isOutdated: true) } }
     }
 
     /// Checks the variables at the agent's start or at a reload, and decides which copies must restart for them.
@@ -61,7 +63,7 @@ extension ProgramEntry {
             var new = state == .unreadable ? ProgramVariables() : old
             do {
                 let (values, warnings) = try worker.readVariables()
-                if case .read(let used) = state, used != values { new = ProgramVariables(.read(values)) }
+                if case .read(let used, _) = state, used != values { new = ProgramVariables(.read(values)) }
                 self.warnings += warnings.filter { !self.warnings.contains($0) }
                 self.searchPath = values["PATH"]
             } catch let error as UnreadableFile {

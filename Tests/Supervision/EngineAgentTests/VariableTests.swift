@@ -93,6 +93,10 @@ import Testing
         try first.rereadVariables()()
         #expect(try self.load("A=2", after: first).variables == first.variables)
         #expect(throws: (any Error).self) { try self.load(nil, after: first) }
+        _ = try self.load("A=3")
+        #expect(try first.variablesForStart() == ["A": "3"])
+        _ = try self.load("A=4")
+        #expect(try first.variablesForStart() == ["A": "3"])
     }
 
     @Test("a protected declaration cannot name a file that others may write")
