@@ -248,7 +248,8 @@ extension EngineMachine {
         case .parkedByVerdict, .failedTooOften:
             if !inputs.contains(where: { inputObstacle($0) == nil }) { return id }
         }
-        for input in inputs where input.kind.isRequiredAtStart {
+        let groupsWithHope = Set(inputs.filter { $0.isAlternative && inputObstacle($0) == nil }.map(\.group))
+        for input in inputs where input.kind.isRequiredAtStart && !groupsWithHope.contains(input.group) {
             if let obstacle = inputObstacle(input) { return obstacle }
         }
         return nil

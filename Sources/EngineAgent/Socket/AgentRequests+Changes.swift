@@ -178,9 +178,17 @@ extension EngineRunner {
         case .parked: return outcome(false, wording.text(ofParked: worker))
         case .unknown: return outcome(false, "does not run: \(worker.reason ?? "")")
         case .waiting:
-            guard let input = worker.inputs.first(where: { $0.kind.isRequiredAtStart && !$0.available }),
-                let cause = self.outcome(of: input.name, mustStop: false, wording: wording)
-            else { return nil }
+            // Any one member of a required group is enough, so all of them decide together.
+            let required = worker.inputs.filter(\.kind.isRequiredAtStart)
+            let available = Set(required.filter(\.available).map { $0.group ?? $0.name })
+            let missing = required.lazy.map { $0.group ?? $0.name }.first { !available.contains($0) }
+            let causes = required.filter { $0.group ?? $0.name == missing }.map {
+                self.outcome(of: $0.name, mustStop: false, wording: wording)
+            }
+            let known = causes.compactMap(\.self)
+            guard known.count == causes.count, let cause = known.first(where: \.succeeded) ?? known.first else {
+                return nil
+            }
             return outcome(cause.succeeded, "does not run yet, because \(cause.text)")
         case .starting, .started, .stopping: return nil
         }

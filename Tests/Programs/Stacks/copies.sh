@@ -43,3 +43,14 @@ poll health/loop
 await '[ $(grep -c "loop failed" log) = 2 ]'
 touch finished; wait $!
 [ "$(sort -u answers)" = 503 ]
+
+# One stopped copy does not make a command fail for the dependents of the others.
+stack /copies <<'END'
+db: sleep 999
+web: {command: sleep 999, needs: db, copies: 2}
+front: {command: sleep 999, needs: web}
+END
+holdfast-agent --state state >log 2>&1 &
+await holdfast-agent status front
+holdfast-agent stop web/1
+holdfast-agent restart db | grep 'front is ready'
