@@ -14,6 +14,10 @@ extension AgentRequests {
             throw ConfigurationError("the method must be Bounce, Park or Resume")
         }
         let workers = try await self.runner.workers(for: request, names: names)
+        // A restart starts a stopped worker, which fails below a stopped prefix.
+        if request == .bounce, self.control.bounceStartsParkedWorker {
+            _ = try await self.runner.workers(for: .resume, names: names)
+        }
         // This only checks the files. Each program reads them again just before its restart.
         _ = try await self.control.rereadVariables(for: request, names: names)
         if request != .park {

@@ -54,3 +54,6 @@ holdfast-agent --state state >log 2>&1 &
 await holdfast-agent status front
 holdfast-agent stop web/1
 holdfast-agent restart db | grep 'front is ready'
+holdfast-agent stop web
+fails 1 holdfast-agent restart db web/1
+started db 2
