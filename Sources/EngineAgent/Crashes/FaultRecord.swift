@@ -42,7 +42,7 @@ struct FaultRecord: Codable, Equatable, Sendable {
     mutating func park(_ worker: String, at time: Date) { self.parks[worker] = time }
 
     mutating func resume(_ worker: String) {
-        self.parks[worker] = nil
+        (self.parks[worker], self.parks[Self.otherForm(of: worker)]) = (nil, nil)
         self.cleared[worker] = self.crashes.last?.number
     }
 
@@ -73,6 +73,12 @@ struct FaultRecord: Codable, Equatable, Sendable {
     }
 
     func parkReason(of worker: String, wording: any EngineWording = StandardWording()) -> String? {
-        self.parks[worker].map { "\(wording.parkedText) since \($0.formatted(.iso8601))" }
+        let time = self.parks[worker] ?? self.parks[Self.otherForm(of: worker)]
+        return time.map { "\(wording.parkedText) since \($0.formatted(.iso8601))" }
+    }
+
+    /// A program becomes a prefix if it gets copies, and a worker again if it loses them. Its park must outlast that.
+    private static func otherForm(of name: String) -> String {
+        name.hasSuffix("/") ? String(name.dropLast()) : name + "/"
     }
 }

@@ -57,3 +57,12 @@ holdfast-agent restart db | grep 'front is ready'
 holdfast-agent stop web
 fails 1 holdfast-agent restart db web/1
 started db 2
+
+# A program stays stopped if it loses or gets its copies.
+for change in 's/, copies: 2//' '/^web/s/}/, copies: 2}/'; do
+    sed -i "$change" holdfast.yaml
+    holdfast-agent reload || true
+    fails 1 holdfast-agent status web
+    holdfast-agent start web | grep ' is ready'
+    holdfast-agent stop web
+done
