@@ -26,11 +26,12 @@ extension AgentRequests {
             }
         }
         let before = await self.runner.reports(of: self.runner.withDependents(workers))
-        var rolling: [String] = []
+        var rolling: [(program: String, copies: [String])] = []
         for name in names {
             let copies = request == .park ? [] : await self.runner.copiesToChange(of: name)
             if request == .bounce, copies.contains(where: { $0.hasInstance && $0.state != .stopping }) {
-                rolling += copies.map(\.name).filter { !rolling.contains($0) }
+                let new = copies.map(\.name).filter { copy in !rolling.contains { $0.copies.contains(copy) } }
+                rolling.append((String(name.prefix { $0 != "/" }), new))
                 continue
             }
             try await self.apply(method, to: name)
@@ -41,7 +42,14 @@ extension AgentRequests {
         }
         // The copies are replaced even if the command does not wait, or is interrupted.
         let roll = Task(executorPreference: Engine.threads) { [rolling] in
-            try await self.roll(rolling) { if waits { notify($0) } }
+            let wereParked = Set(before.filter { $0.state == .parked }.map(\.name))
+            for (program, copies) in rolling {
+                let outcome = try await self.roll(copies, of: program, wereParked: wereParked) {
+                    if waits { notify($0) }
+                }
+                guard outcome.succeeded else { return outcome }
+            }
+            return ChangeOutcome(succeeded: true, text: "")
         }
         guard waits else { return ChangeOutcome(succeeded: true, text: "") }
         let rolled = try await roll.value
@@ -57,10 +65,20 @@ extension AgentRequests {
     }
 
     /// Restarts one copy after the other, and stops at the first one that does not become ready.
-    private func roll(_ copies: [String], notify: @escaping Notify) async throws -> ChangeOutcome {
-        guard !copies.isEmpty else { return ChangeOutcome(succeeded: true, text: "") }
-        return try await self.rollingRestarts.run {
-            for (index, copy) in copies.enumerated() where await self.runner.summary(of: copy) != nil {
+    private func roll(_ copies: [String], of program: String, wereParked: Set<String>, notify: @escaping Notify)
+        async throws -> ChangeOutcome
+    {
+        let queue = self.rollingRestarts.withLock { queues in
+            let queue = queues[program] ?? SerialQueue()
+            queues[program] = queue
+            return queue
+        }
+        return try await queue.run {
+            for (index, copy) in copies.enumerated() {
+                // Do not undo a stop that an operator has requested meanwhile.
+                guard let state = await self.runner.summary(of: copy)?.state,
+                    state != .parked || wereParked.contains(copy)
+                else { continue }
                 try await self.apply(.bounce, to: copy)
                 var outcome = try await self.outcome(of: [copy], since: [], mustStop: false, notify: notify)
                 guard !outcome.succeeded else { continue }

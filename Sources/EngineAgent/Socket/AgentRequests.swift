@@ -18,8 +18,8 @@ struct AgentRequests: Sendable {
     private let reporter: SystemdReporter
     private let sink: LogSink
     private let reloads = SerialQueue()
-    /// Two rolling restarts at once could stop all copies of a program.
-    let rollingRestarts = SerialQueue()
+    /// A queue for each program, because two rolling restarts at once could stop all its copies.
+    let rollingRestarts = Locked<[String: SerialQueue]>([:])
     /// Ensures that only one report is created at a time. A worker answers only one request for its details at a time,
     /// so a concurrent report would lack the worker's process id.
     private let reports = SerialQueue()
