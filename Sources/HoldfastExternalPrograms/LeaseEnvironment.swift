@@ -20,6 +20,12 @@ package struct LeaseEnvironment: Sendable {
 
     private static let outerTokensName = "HOLDFAST_OUTER_TOKENS"
 
+    /// Stands in for the variables of a lease in a check before its tenure.
+    package static var examples: [String: String] {
+        let lease = Lease(name: "lease", holder: "holder", token: 1, slot: 1)
+        return LeaseEnvironment(own: [lease], all: [lease]).variables
+    }
+
     package private(set) var variables: [String: String] = [:]
 
     /// - Parameters:

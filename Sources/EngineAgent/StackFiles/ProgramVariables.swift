@@ -1,5 +1,6 @@
 import DependencyEngine
 import FoundationEssentials
+import HoldfastExternalPrograms
 import HoldfastProcesses
 import HoldfastUtilities
 import HoldfastWire
@@ -78,7 +79,9 @@ extension ProgramEntry {
     /// Returns what the program gets in addition to the agent's own variables. Also checks the URL of its probe.
     private func readVariables() throws -> (values: [String: String], warnings: [String]) {
         let result = try self.expandVariables()
-        do { _ = try self.declaration.probe.url.map { try NetworkProbe($0, variables: result.values) } } catch {
+        // The lease of a program that it needs can cover it too.
+        let variables = result.values.merging(LeaseEnvironment.examples) { own, _ in own }
+        do { _ = try self.declaration.probe.url.map { try NetworkProbe($0, variables: variables) } } catch {
             throw self.error(.probe, "\(error)")
         }
         return result

@@ -208,7 +208,9 @@ struct LeaseRun: ClusterCommand {
         )
         try require(self.probe?.allSatisfy(\.isWhitespace) != true, "--probe needs a URL or a command")
         if let url = self.probe, NetworkProbe.isURL(url) {
-            do { _ = try NetworkProbe(url, variables: [:]) } catch { throw ValidationError("--probe \(error)") }
+            do { _ = try NetworkProbe(url, variables: LeaseEnvironment.examples) } catch {
+                throw ValidationError("--probe \(error)")
+            }
         }
         try require(self.probeInterval == nil || self.probe != nil, "--probe-interval requires --probe")
         try require(!self.noWait || self.timeout == nil, "use either --no-wait or --timeout")

@@ -40,9 +40,8 @@ package struct NetworkProbe: Sendable {
         guard !text.replacingVariables(with: { _, _ in "" }).contains(/\$[A-Z_]/) else {
             throw VariableError("does not expand $NAME without braces: write ${NAME}, or %24 for the character")
         }
-        // The slot of a lease is known only when the program starts.
         let expanded = try text.expandingVariables { name in
-            variables[name] ?? getenv(name).map { String(cString: $0) } ?? (name == "HOLDFAST_SLOT" ? "1" : nil)
+            variables[name] ?? getenv(name).map { String(cString: $0) }
         }
         let example = scheme == "tcp" ? "tcp://127.0.0.1:5432" : "http://127.0.0.1:8000/health"
         guard !text.contains(where: \.isWhitespace), let url = URLComponents(string: expanded),
