@@ -201,7 +201,8 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
         }
         if !mayBeEmpty, !mayHaveLines {
             Terminal.printError(
-                try await !JournalQuery(matching: [["SYSLOG_IDENTIFIER": Unit.program]]).last(1).isEmpty
+                try await !JournalQuery(matching: Unit.identifiers(in: unit).map { ["SYSLOG_IDENTIFIER": $0] }).last(1)
+                    .isEmpty
                     ? "the journal has no lines of this \(Unit.noun) or unit: check the names, for example with the command '\(Unit.listCommand)'"
                     : "the journal has no lines of \(Unit.program): run this on a host where it is a service of systemd, as root or in the group systemd-journal"
             )
