@@ -44,8 +44,8 @@ ROUNDS ?= 200
 ONLY ?=
 DURATION ?= 60
 RUNS ?= 10
-# The latest release before this commit: its tag, or else the first commit that the changelog names.
-PREVIOUS ?= $(shell git describe --tags --abbrev=0 HEAD~1 2>/dev/null || grep -oPm 1 '^Commit \K[0-9a-f]+' CHANGELOG.md)
+# The latest release before this commit: its tag, or else the commit of the last release without a tag.
+PREVIOUS ?= $(shell git describe --tags --abbrev=0 HEAD~1 2>/dev/null || echo ce8a2c00)
 FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*.swift
 
 # The steps run the test targets in groups, which would otherwise slow each other down. Only tests that mostly wait

@@ -71,4 +71,4 @@ jobs:
         with:
           name: release
       - run: sha256sum --check SHA256SUMS
-      - run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file NOTES.md --prerelease=${{ contains(github.ref_name, '-') }} ./*
+      - run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file CHANGELOG.md --prerelease=${{ contains(github.ref_name, '-') }} ./*
