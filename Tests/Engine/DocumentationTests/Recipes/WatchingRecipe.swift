@@ -76,7 +76,7 @@ func measuredEngine() -> Engine {
         let labels =
             factory.counters.map(\.label) + factory.timers.map(\.label) + factory.meters.map(\.label)
             + factory.recorders.map(\.label)
-        let article = try #require(try Article.all().first { $0.name == "Watching.md" })
+        let article = try #require(try Article.all().first { $0.name == "Concepts.md" })
         let table = article.lines.filter { $0.hasPrefix("| `engine_") }.compactMap {
             $0.split(separator: "`").dropFirst().first
         }
