@@ -294,7 +294,7 @@ bench-parts: setup
 	HOLDFAST_PARTS=benchmarks $(SWIFT_RELEASE) --product holdfast-benchmarks
 	ulimit -n $$(ulimit -Hn) && .build/release/holdfast-benchmarks measure $(if $(ONLY),--only $(ONLY))
 
-# Runs Juju's published experiments three times, and writes docs/cluster/juju-experiments.md. STEP_SECONDS= sets the
+# Runs Juju's published experiments three times, and writes Benchmarks/juju-experiments.md. STEP_SECONDS= sets the
 # time of each step. QUICK=1 runs a short test, and EXPERIMENT=library one experiment. Both write
 # run/juju/experiments.md instead.
 bench-juju: setup
@@ -303,7 +303,7 @@ bench-juju: setup
 	    .build/release/holdfast-benchmarks juju --output run/juju/$$run.json \
 	        $(if $(STEP_SECONDS),--step-seconds $(STEP_SECONDS)) $(if $(QUICK),--quick) $(if $(EXPERIMENT),--only $(EXPERIMENT)) || exit; \
 	done
-	Benchmarks/Scripts/load-report run/juju/[123].json --output $(if $(QUICK)$(EXPERIMENT),run/juju/experiments.md,docs/cluster/juju-experiments.md)
+	Benchmarks/Scripts/load-report run/juju/[123].json --output $(if $(QUICK)$(EXPERIMENT),run/juju/experiments.md,Benchmarks/juju-experiments.md)
 
 # Compares Holdfast with etcd, in RUNS alternations of about two minutes each. ROWS= selects rows, such as
 # locks-1,hand-over,contenders,frozen-leader,python.
