@@ -44,7 +44,7 @@ extension ControllerConfiguration {
         {
             warnings.append(
                 "the secret \(path) has other administrators than the cluster, or lacks a change of them. So a restore could "
-                    + "bring back a revoked token: see 'Renew the secret' in containers.md"
+                    + "bring back a revoked token: see 'Renew the secret' in maintenance.md"
             )
         }
         return warnings
@@ -56,7 +56,7 @@ extension ControllerConfiguration {
         // If the data directory is damaged, there is nothing to compare. The workers report that damage when they
         // start.
         guard let current = try? ClusterSecret(of: self.identityFiles) else { return nil }
-        let remedy = "see 'Renew the secret' in containers.md"
+        let remedy = "see 'Renew the secret' in maintenance.md"
         guard let given = try? ClusterSecret(path: path) else { return "\(path) is unreadable or invalid; \(remedy)" }
         return given.hasSameAuthority(as: current) ? nil : "\(path) does not match its authority; \(remedy)"
     }

@@ -6,7 +6,7 @@ info:
     Leases over plain HTTPS. Each controller serves the whole API. Trust the cluster's authority, `ca.pem`.
 
     Only the response to a claim or an extension permits work. Stop it at *time of the request + 0.99 × `expires-in-ms` − 250 ms*,
-    unless you have extended the lease. Read `docs/leases/writing-a-client.md` before you hold leases with a generated client.
+    unless you have extended the lease. Read `docs/leases/api.md` before you hold leases with a generated client.
 
     Lengths of texts are limited in bytes of UTF-8. A field with the value `null` counts as missing. Responses can get further fields.
     Any request can also get status 405 or 431, for a wrong method or too large headers.

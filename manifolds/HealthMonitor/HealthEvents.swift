@@ -4,7 +4,7 @@ import HoldfastLeases
 import HoldfastUtilities
 import Logging
 
-/// An event for the log. docs/cluster/troubleshooting.md lists the names.
+/// An event for the log. docs/cluster/monitoring.md lists the names.
 struct HealthEvent {
     var name: String
     var level = Logger.Level.warning

@@ -1,4 +1,4 @@
-"""Runs the scenarios that all clients share. docs/leases/writing-a-client.md describes their format."""
+"""Runs the scenarios that all clients share. docs/leases/api.md describes their format."""
 
 from math import inf
 from pathlib import Path

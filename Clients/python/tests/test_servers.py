@@ -1,4 +1,4 @@
-"""Runs docs/leases/python-recipes.md in real servers, and the client next to gevent and eventlet."""
+"""Runs the Python recipes of docs/leases/recipes.md in real servers, and the client next to gevent and eventlet."""
 
 import json
 import os
@@ -16,8 +16,8 @@ from local_cluster import wait_for
 
 import holdfast
 
-RECIPES = (Path(__file__).parents[3] / "docs/leases/python-recipes.md").read_text()
-FASTAPI, GUNICORN, PERIODIC, UNIT_TEST = re.findall("```python\n(.*?)```", RECIPES, re.DOTALL)
+RECIPES = (Path(__file__).parents[3] / "docs/leases/recipes.md").read_text()
+_, FASTAPI, GUNICORN, PERIODIC, UNIT_TEST = re.findall("```python\n(.*?)```", RECIPES, re.DOTALL)
 WSGI = "import holdfast\ndef app(request, respond):\n    respond('200 OK', [])\n    return []"
 UWSGI = "uwsgi_python3 --master --die-on-term --need-app --http-socket web --module website:app"
 CURL = ["curl", "-s", "--noproxy", "*", "--unix-socket", "web", "localhost"]

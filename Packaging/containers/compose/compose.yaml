@@ -1,4 +1,4 @@
-# Three controllers and a worker with a standby, on one host. docs/cluster/compose.md is the guide.
+# Three controllers and a worker with a standby, on one host. docs/cluster/containers.md is the guide.
 name: holdfast
 
 x-controller: &controller

@@ -1,4 +1,4 @@
-# Three controllers in the namespace "holdfast". docs/cluster/kubernetes.md is the guide.
+# Three controllers in the namespace "holdfast". docs/cluster/containers.md is the guide.
 apiVersion: v1
 kind: Service
 metadata: {name: holdfast, namespace: holdfast}

@@ -1,4 +1,4 @@
-# One active worker and one standby, with the image of ../worker/Dockerfile. docs/cluster/kubernetes.md is the guide.
+# One active worker and one standby, with the image of ../worker/Dockerfile. docs/cluster/containers.md is the guide.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: worker}

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("When a client claims, extends and revokes")
 struct LeaseHoldingTests {
-    /// The test scenarios that every client library must pass. docs/leases/writing-a-client.md describes their format.
+    /// The test scenarios that every client library must pass. docs/leases/api.md describes their format.
     static func scenarios() throws -> [String] {
         let folder = URL(filePath: #filePath).appending(path: "../../../../Clients/scenarios").standardized
         return try FileManager.default.contentsOfDirectory(at: folder, includingPropertiesForKeys: nil).flatMap {

@@ -15,7 +15,7 @@ import Testing
             #"""
             \#(try self.documented("A first cluster", in: "operations"))
             await holdfast status
-            \#(try self.documented("Find a fault", in: "troubleshooting"))
+            \#(try self.documented("Find a fault", in: "monitoring"))
             \#(try self.documented("Keep the port open during a restart", in: "maintenance"))
             [ -z "$(systemd-analyze verify --man=no holdfastd@1.service holdfastd@1.socket 2>&1)" ]
             systemd-analyze security --offline=true --threshold=15 holdfastd@1.service | tail -n 1
@@ -118,7 +118,7 @@ import Testing
             [ $(show NRestarts) = 0 ]
             logged 'only 9. MiB are left' EVENT=disk-low
             logged 'valid only until' EVENT=certificate-due
-            \#(try self.documented("Certificates", in: "certificates"))
+            \#(try self.documented("Certificates", in: "maintenance"))
             await openssl x509 -in $certificate -checkend 30000000
             holdfast lease run db -- true
             """#

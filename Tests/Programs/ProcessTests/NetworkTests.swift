@@ -5,7 +5,7 @@ import Testing
 
 @testable import Harness
 
-/// Tests what `docs/cluster/network.md` describes.
+/// Tests what `docs/cluster/accounts.md` describes.
 @Suite(.slow, .serialized, .timeLimit(.minutes(10))) struct NetworkTests {
     @Test(
         "behind one address, status shows all controllers, and a frozen one ends no lease",
@@ -13,7 +13,7 @@ import Testing
         arguments: ["HAProxy", "nginx", "DNS"]
     )
     func sharedAddress(kind: String) async throws {
-        let configuration = kind == "DNS" ? "" : try Project.codeBlock(kind, in: "cluster/network")
+        let configuration = kind == "DNS" ? "" : try Project.codeBlock(kind, in: "cluster/accounts")
         try await Container.run(
             #"""
             dpkg -i holdfast.deb

@@ -23,7 +23,7 @@ import holdfastd
             String($0.1)
         }
         let keys = try ControllerConfiguration.load(path: nil).table.map(\.key)
-        let page = try ["cluster/monitoring", "cluster/settings", "cluster/troubleshooting", "leases/api"].map {
+        let page = try ["cluster/monitoring", "cluster/settings", "leases/api"].map {
             try Project.text("docs/\($0).md")
         }.joined()
         #expect(

@@ -6,7 +6,7 @@ import jsonschema, yaml
 root = pathlib.Path(__file__).resolve().parents[3]
 schema = json.loads((root / "Packaging/holdfast.schema.json").read_text())
 keys = schema["definitions"]["program"]["properties"]
-guide = "".join((root / f"docs/agents/{page}.md").read_text() for page in ["holdfast-agent", "stack-reference"])
+guide = (root / "docs/agents/holdfast-agent.md").read_text()
 
 
 def check(text):

@@ -183,7 +183,7 @@ import Testing
 
     @Test("the guide lists each key, and a default that it shows as code is the decoder's")
     func guide() throws {
-        let page = URL(filePath: #filePath).appending(path: "../../../../docs/agents/stack-reference.md").standardized
+        let page = URL(filePath: #filePath).appending(path: "../../../../docs/agents/holdfast-agent.md").standardized
         let text = try String(contentsOf: page, encoding: .utf8)
         let rows = text.split(separator: "## The keys")[1].matches(of: /\n\| `([a-z-]+)` \| ?(?:`([^`]+)`)?/)
         #expect(rows.map { String($0.1) }.sorted() == ProgramDeclaration.CodingKeys.allCases.map(\.rawValue).sorted())
