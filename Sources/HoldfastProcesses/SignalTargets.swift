@@ -3,6 +3,9 @@ import HoldfastUtilities
 
 /// Finds the processes that get a program's stop signal, by the three rules in `docs/agents/programs.md`.
 ///
+/// Launchers need these rules because they do not pass a signal on reliably. For example, npm 10.8.2 signals only its
+/// shell, and dash postpones SIGINT until its command has ended.
+///
 /// This type has no side effects. In each list of processes, parents must come before their children.
 struct SignalTargets {
     /// How long a process that reads a pipe may continue after the other processes have ended.

@@ -42,7 +42,8 @@ public struct Resource<Value: Sendable>: Input, Hashable {
 /// A resource that a manifold uses if it is available.
 ///
 /// The manifold restarts when the provider becomes ready, stops or restarts. If several optional inputs become ready
-/// within `EngineConfiguration.settleWindow`, it restarts only once.
+/// within `EngineConfiguration.settleWindow`, it restarts only once. If the provider is itself about to restart, the
+/// manifold keeps running without the input until that restart is over.
 public struct OptionalInput<Value: Sendable>: Input, Hashable {
     let resource: Resource<Value>
 
@@ -131,7 +132,8 @@ public struct ResourceGroup<Value: Sendable>: Sendable, Hashable {
 /// The manifold restarts when a member becomes ready, stops or restarts. If further members are starting when one
 /// becomes ready, the manifold keeps running until they are ready too, for up to five seconds. Before its first start,
 /// it waits as long for all members that are starting. Before a later start, it waits only for those that it had
-/// before. It never waits for members that are parked, on standby, in backoff or waiting for an input.
+/// before, and those that the same reload has added. It never waits for members that are parked, on standby, in backoff
+/// or waiting for an input.
 public struct GroupInput<Value: Sendable>: Input, Hashable {
     let group: ResourceGroup<Value>
 
