@@ -167,7 +167,9 @@ struct NewTokenOptions: ParsableArguments {
             text += "\nThe old token stays valid for \(keepOld.text)."
         }
         try self.output.print(
-            .members(["account": .string(name), "token": .text(token), "changed": .bool(isChanged)]),
+            .members([
+                "account": .string(name), "token": .text(self.save == nil ? token : nil), "changed": .bool(isChanged),
+            ]),
             text: "account: \(name)\n\(text)"
         )
         if isRotation, hasAccountChanged { adviseNewSecret(afterRevoking: answer) }

@@ -234,4 +234,19 @@ import Testing
             for client in clients { #expect(try await client.status() == 0, "\(shell.text("output"))") }
         }
     }
+
+    @Test("a saved token is not printed, also as JSON")
+    func savedToken() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                holdfast account add bob --role user --format json | grep -E '[0-9a-f]{64}'
+                holdfast account add carol --role user --save carol.json --format json >added
+                holdfast account rotate carol --save carol.json --format json >rotated
+                [ "$(cat added rotated | grep -c '"changed": *true')" = 2 ]
+                [ "$(sed -nE '/[0-9a-f]{64}/p' added rotated)" = '' ]
+                """
+            )
+        }
+    }
 }
