@@ -7,7 +7,7 @@ make run            start three controllers on this machine; 'make clean-run' de
 make test           test every module and a real cluster; ONLY=STEP runs one of the steps below
 make test-all       what CI runs: also systemd, Python, the dashboard and the simulator
 make test-release   the slow checks before a release: packages, examples and outside builds
-make faults         inject faults of processes, networks and disks; needs root
+make faults         inject faults of processes, networks and disks; needs root; ONLY=PART runs one part
 make bench          measure speed; ONLY= engine, failover, overload, peers, juju, api or endurance
 make build          build the programs and the load generator for production, in .build/release
 make deb            build the Debian packages, and an archive for other hosts
@@ -17,6 +17,7 @@ make docs           build the reference of the libraries; ONLY=screenshots renew
 make format         format the Swift code
 
 Steps for 'make test ONLY=': $(TEST_STEP_NAMES)
+Parts for 'make faults ONLY=': $(FAULT_PARTS)
 endef
 
 # The targets and scripts rely on the products and folders of this build system, which is not the default of every
@@ -66,7 +67,8 @@ STEPS := lint test-engine test-logic test-modules test-cluster test-locks test-c
 	test-python test-browser simulate test-holders test-age examples test-packages test-tools test-consumer test-optimized test-daemons test-upgrade test-debian \
 	test-containers test-sanitized fuzz
 TEST_STEP_NAMES := $(STEPS:test-%=%)
-OTHER_STEPS := build-tests bench-parts bench-juju bench-api bench-peers bench-endurance reference screenshots plugin-sdk
+FAULT_PARTS := holders-1 holders-2 holders-3 kubernetes signals stack restarts disks pods
+OTHER_STEPS := build-tests build-faults $(FAULT_PARTS:%=faults-%) bench-parts bench-juju bench-api bench-peers bench-endurance reference screenshots plugin-sdk
 NEED_SETUP := run test test-all test-release faults bench build deb image release docs $(OTHER_STEPS) \
 	$(filter-out test-engine,$(STEPS))
 
@@ -144,25 +146,40 @@ simulate: build-tests
 	nice -n 19 $(SWIFT_RELEASE) --product holdfast-simulate
 	@nice -n 19 Tests/Simulator/run $(SEEDS)
 
-# Runs the table of holders and faults, and then holders in terminals with random signals. Also tests thousands of
-# standbys, faulty disks and rolling restarts, and checks the history of a loaded cluster's clients.
-faults: build
+faults: $(addprefix faults-,$(or $(ONLY),$(FAULT_PARTS)))
+
+build-faults: build
 	$(SWIFT_RELEASE) --product HoldfastBusyHolder
 	@Clients/python/tests/install
-	$(WITH_PYTHON) Tests/Faults/holders
+
+# The table of holders and faults.
+faults-holders-1 faults-holders-2 faults-holders-3: faults-holders-%: build-faults
+	$(WITH_PYTHON) Tests/Faults/holders --third $*
+
+faults-kubernetes: build-faults
 	Tests/Faults/kubernetes
+
+faults-signals: build-faults
 	Tests/Faults/lease-run-faults --rounds $(ROUNDS)
 	$(WITH_PYTHON) Tests/Faults/lease-run-faults --python --rounds $$(($(ROUNDS) / 2))
-	Tests/Faults/cut-off-after-claim
-	Tests/Faults/standbys
-	Tests/Faults/stack
 	@Tests/Programs/Stacks/install-launchers
 	/usr/bin/python3 -B Tests/Programs/Stacks/spellings.py .build/release --busy
-	Tests/Faults/disk-faults
-	Tests/Faults/history-faults
-	seq 0 25 75 | xargs -n 1 -P 4 Tests/Faults/pods --rounds 25 --seed
+
+faults-stack: build-faults
+	Tests/Faults/stack
+
+faults-restarts: build-faults
+	Tests/Faults/cut-off-after-claim
+	Tests/Faults/standbys
 	Tests/Faults/rolling-restarts
 	Tests/Faults/rolling-restarts --round-trip-ms 300 --seconds 15
+
+faults-disks: build-faults
+	Tests/Faults/disk-faults
+	Tests/Faults/history-faults
+
+faults-pods: build-faults
+	seq 0 25 75 | xargs -n 1 -P 4 Tests/Faults/pods --rounds 25 --seed
 
 test: $(if $(filter-out engine,$(or $(ONLY),all)),setup)
 	@Scripts/steps $(steps_of_test)
