@@ -232,7 +232,6 @@ test-stacks: build-tests
 	/usr/bin/python3 -B Tests/Programs/Stacks/spellings.py .build/debug
 	@Scripts/test-setup
 	@Tests/Containers/admin-scripts
-	@Packaging/monitoring/test-alerts
 
 test-pods: build-tests
 	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --procedures
@@ -243,6 +242,7 @@ test-processes: build-tests
 	$(SWIFT_BUILD) --product generate-manual
 	@Tests/Programs/Stacks/install-launchers
 	@Tests/Programs/JujuClient/install
+	@Packaging/monitoring/test-alerts
 	@# Linux can give each service of systemd as much processor time as all other tests; see autogroups in sched(7).
 	$(SWIFT_TEST) $(call only,SystemdTests)
 	$(FEW_AT_ONCE) $(SWIFT_TEST) $(call only,ProcessTests)
