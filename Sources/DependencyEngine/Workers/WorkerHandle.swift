@@ -115,8 +115,11 @@ final class WorkerHandle: TaskExecutor {
     /// they must not run on the engine's thread. The cancellation does not wait behind the worker's other tasks.
     func cancelLater<Result, Failure>(_ task: Task<Result, Failure>?) {
         guard let task else { return }
-        Task.detached(executorPreference: WorkerThreads.shared) { [name = self.log.manifold] in
+        // A test clock must not move on before the cancellation has arrived.
+        self.tasks.countAwake(1, isCheck: true)
+        Task.detached(executorPreference: WorkerThreads.shared) { [name = self.log.manifold, tasks = self.tasks] in
             attributingCrashes(to: name) { task.cancel() }
+            tasks.countAwake(-1, isCheck: true)
         }
     }
 
