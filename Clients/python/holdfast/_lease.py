@@ -19,7 +19,7 @@ class LeaseOptions(TypedDict, total=False):
     grace: float
     """The time that the program needs to stop, at most a quarter of `duration`. By default a tenth, but at most 5."""
     holder: str
-    """The name that others see. For the user `app`, it must begin with `app/`."""
+    """The name that others see. For the user `app`, it must be `app`, or begin with `app/`."""
     value: str
     """A text that others can read during the tenure, such as an address."""
     priority: int
