@@ -95,6 +95,11 @@ package struct UnitOptions: ParsableArguments {
             settings: settings,
             sandbox: self.sandbox
         )
+        // Only the running agent knows whether a file of variables may still be missing.
+        if isOneOfSeveral {
+            unit.reloadCommand =
+                try Self.commandLine([program, "reload", "--no-wait"]) + " --socket %t/\(name)/engine.socket"
+        }
         if self.userUnit { unit.target = "default.target" }
         Terminal.write(unit.text)
     }

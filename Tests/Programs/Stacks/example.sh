@@ -37,6 +37,12 @@ fails 1 holdfast-agent status queue >output
 grep -E '^queue/2 +stopped' output
 (cd /stack; holdfast-agent status queue)
 
+# systemd reports whether a reload has worked.
+systemctl reload second
+mv .env away
+fails 1 systemctl reload second
+mv away .env
+
 # A mistake stops only its own project, whose log is still found.
 echo 'web: {neds: postgres}' >holdfast.yaml
 fails 1 systemctl restart second
