@@ -103,6 +103,11 @@ package enum ProgramFiles {
                     "\(entry.site(of: ["environment", $0])): \(entry.name): \($0) does not expand $NAME without braces: if you mean a variable, write ${NAME}"
                 )
             }
+            if case .words(let words) = entry.declaration.command,
+                words.contains(where: { $0.wholeMatch(of: /\$\{?[A-Z_][A-Z0-9_]*\}?/) != nil })
+            {
+                mistakes.append(entry.error(.command, "is a list, which expands no variables: write it as one line"))
+            }
             if entry.declaration.lease?.contains("${") == true {
                 mistakes.append(entry.error(.lease, "does not expand variables: write the name out"))
             }

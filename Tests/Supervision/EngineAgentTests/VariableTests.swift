@@ -110,4 +110,13 @@ import Testing
         try entry.loadVariables(after: [:])
         #expect(throws: ConfigurationError.self) { try entry.loadVariables(after: [:], areProtected: true) }
     }
+
+    @Test(
+        "a variable in a list is a warning, unless a shell expands it",
+        arguments: ["$PORT", "${PORT}", "echo $PORT"]
+    )
+    func lists(word: String) throws {
+        let entries = try ProgramFiles.read(Array("a: {command: [sh, '\(word)']}".utf8), path: "stack", directory: "/")
+        #expect(ProgramFiles.likelyMistakes(in: entries).count == (word.hasPrefix("$") ? 1 : 0))
+    }
 }
