@@ -112,7 +112,9 @@ extension ProgramEntry {
                 let value = try assignment.value?.replacingVariables { name, fallback in
                     let value = own[name] ?? assigned[name].map { $0 ?? "" } ?? inherited[name] ?? fallback
                     if value == nil {
-                        warnings.append("\(site): a ${...} names no variable, and is left out: set that variable")
+                        warnings.append(
+                            "\(site): a ${...} names no variable, and is left out: set that variable. For the text ${, write ${:-$}{"
+                        )
                     }
                     expanded += value?.utf8.count ?? 0
                     return try counted(value ?? "", at: site)
