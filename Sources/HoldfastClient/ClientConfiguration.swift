@@ -91,7 +91,7 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
         guard let path = Self.defaultPath else {
             throw LeaseClientError(
                 .configuration,
-                "there is no configuration: copy the file from 'holdfast account add --save' to /etc/holdfast/client.json or ~/.config/holdfast/client.json, or set HOLDFAST_CONFIG to its path"
+                "there is no configuration: copy the file from 'holdfast account add --save' to /etc/holdfast/client.json or ~/.config/holdfast/client.json, or set HOLDFAST_CONFIG to its path. In a pod, 'lease run' needs no cluster with HOLDFAST_LEASE_STORE=kubernetes"
             )
         }
         return try Self.load(path: path)

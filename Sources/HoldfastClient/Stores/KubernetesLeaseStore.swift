@@ -169,7 +169,9 @@ public final class KubernetesLeaseStore: LeaseStore {
                 cause: error,
                 server: "API server"
             )
-            throw LeaseClientError(.unreachable, problem.message, cause: error)
+            let distrust =
+                "the certificate of the API server \(self.client.address) is not trusted: check \(self.directory)/ca.crt, and the clock"
+            throw LeaseClientError(.unreachable, problem.code == .notTrusted ? distrust : problem.message, cause: error)
         }
         guard !(200...299).contains(response.status.code) else {
             self.permit(verb)
@@ -200,7 +202,7 @@ public final class KubernetesLeaseStore: LeaseStore {
             case .forbidden:
                 LeaseClientError(
                     hasWorked ? .unreachable : .unauthorized,
-                    "\(text); bind the pod's service account to a Role with the verbs get, watch, create and update for leases in coordination.k8s.io"
+                    "\(text); bind the pod's service account to a Role with the verbs get, watch, create and update for leases in coordination.k8s.io. If the Role has resourceNames, they must include this lease"
                 )
             case .unauthorized: LeaseClientError(.unreachable, "\(text); the pod's token is not accepted")
             case .unprocessableEntity: LeaseClientError(.notValid, text)

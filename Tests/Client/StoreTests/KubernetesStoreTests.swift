@@ -97,7 +97,8 @@ import Testing
     @Test("a server with a foreign certificate gets no token")
     func foreignServer() async throws {
         try await KubernetesStandIn.with(authority: TestCertificates.foreignAuthority) { server, store in
-            await #expect(throws: LeaseClientError.self) { try await store.read("job") }
+            let error = await #expect(throws: LeaseClientError.self) { try await store.read("job") }
+            #expect(error?.message.contains("/ca.crt") == true)
             #expect(server.state.withLock { $0.methods.isEmpty })
         }
     }
