@@ -197,6 +197,7 @@ actor StoreRunner {
             self.enqueue { runner in
                 runner.callCount -= 1
                 if case .failure(let error) = result, error.endsWaitForStore {
+                    runner.onWait = nil
                     runner.acquisition.take()?.complete(.failure(error))
                 }
                 completion(runner, result)
