@@ -8,7 +8,7 @@ make test           test every module and a real cluster; ONLY=STEP runs one of 
 make test-all       what CI runs: also systemd, Python, the dashboard and the simulator
 make test-release   the slow checks before a release: packages, examples and outside builds
 make faults         inject faults of processes, networks and disks; needs root; ONLY=PART runs one part
-make bench          measure speed; ONLY= engine, failover, overload, peers, juju, api or endurance
+make bench          measure speed; ONLY= engine, failover, overload, peers, kubernetes, juju, api or endurance
 make build          build the programs and the load generator for production, in .build/release
 make deb            build the Debian packages, and an archive for other hosts
 make image          build the container image
@@ -68,7 +68,7 @@ STEPS := lint test-engine test-logic test-modules test-cluster test-locks test-c
 	test-containers test-sanitized fuzz
 TEST_STEP_NAMES := $(STEPS:test-%=%)
 FAULT_PARTS := holders-1 holders-2 holders-3 kubernetes signals stack restarts disks pods
-OTHER_STEPS := build-tests build-faults $(FAULT_PARTS:%=faults-%) bench-parts bench-juju bench-api bench-peers bench-endurance reference screenshots plugin-sdk
+OTHER_STEPS := build-tests build-faults $(FAULT_PARTS:%=faults-%) bench-parts bench-juju bench-api bench-peers bench-kubernetes bench-endurance reference screenshots plugin-sdk
 NEED_SETUP := run test test-all test-release faults bench build deb image release docs $(OTHER_STEPS) \
 	$(filter-out test-engine,$(STEPS))
 
@@ -327,6 +327,10 @@ bench-juju: setup
 bench-peers: setup
 	HOLDFAST_PARTS=benchmarks $(SWIFT_RELEASE) --product holdfast-benchmarks
 	Benchmarks/Scripts/bench-peers $(RUNS)
+
+# Compares elections in Kubernetes with those of client-go. Needs root and micromamba.
+bench-kubernetes: build
+	Benchmarks/Scripts/bench-kubernetes
 
 # Runs the rows of test-age for longer, and compares the last tenth of each with the first. ROWS= selects rows.
 bench-endurance: setup
