@@ -50,11 +50,17 @@ extension RandomWorld {
             self.violation("\(self.machine.nodes[key.id].name) does not stop last")
         }
         if self.loans[key] != nil { self.violation("\(self.machine.nodes[key.id].name) stops before its loans") }
+        var hasStoppedEarly = false
+        if case .stopping(_, let stop) = self.machine.nodes[key.id].state { hasStoppedEarly = stop.reason != .shutdown }
         for (user, other) in self.instances where !other.isAbandoned && self.machine.isCurrent(user.id, user.generation)
         {
             let hasOutput = other.received.contains { $0 == (key.id, key.generation) }
             let stopsToo = instance.users?.contains(user.id) == true && self.machine.nodes[user.id].isStopping
-            if hasOutput || stopsToo && instance.wasReady && !instance.hasLostLease {
+            // The end of one worker can let an earlier stop proceed, and then begin the stops of the last workers. A
+            // finished job among those was not stopping yet, and uses no input.
+            let stopsLater =
+                hasStoppedEarly && last.contains(user.id) && self.machine.nodes[user.id].isJob && other.wasReady
+            if hasOutput || stopsToo && !stopsLater && instance.wasReady && !instance.hasLostLease {
                 self.violation(
                     "\(self.machine.nodes[key.id].name) stops before its user \(self.machine.nodes[user.id].name)"
                 )
