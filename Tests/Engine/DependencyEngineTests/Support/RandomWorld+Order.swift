@@ -20,10 +20,10 @@ extension RandomWorld {
         )
     }
 
-    mutating func noteRequiredOrder(since before: [MachineNode]) {
+    mutating func noteRequiredOrder() {
         for (key, instance) in self.instances where instance.stopRequests == 0 && !self.machine.nodes[key.id].isRunning
         {
-            let earlier = instance.users ?? self.users(of: key.id, in: before)
+            let earlier = instance.users ?? self.users(of: key.id, in: self.before)
             let users = earlier.intersection(self.users(of: key.id, in: self.machine.nodes))
             self.instances[key]?.users = users
         }
@@ -50,16 +50,14 @@ extension RandomWorld {
             self.violation("\(self.machine.nodes[key.id].name) does not stop last")
         }
         if self.loans[key] != nil { self.violation("\(self.machine.nodes[key.id].name) stops before its loans") }
-        var hasStoppedEarly = false
-        if case .stopping(_, let stop) = self.machine.nodes[key.id].state { hasStoppedEarly = stop.reason != .shutdown }
         for (user, other) in self.instances where !other.isAbandoned && self.machine.isCurrent(user.id, user.generation)
         {
             let hasOutput = other.received.contains { $0 == (key.id, key.generation) }
             let stopsToo = instance.users?.contains(user.id) == true && self.machine.nodes[user.id].isStopping
-            // The end of one worker can let an earlier stop proceed, and then begin the stops of the last workers. A
-            // finished job among those was not stopping yet, and uses no input.
+            // One step can first ask a stopping worker to end, and then begin to stop the last workers. A finished job
+            // among those was not stopping at the time of that request, and uses no input.
             let stopsLater =
-                hasStoppedEarly && last.contains(user.id) && self.machine.nodes[user.id].isJob && other.wasReady
+                last.contains(user.id) && self.before[key.id].isStopping && self.before[user.id].isFinishedJob
             if hasOutput || stopsToo && !stopsLater && instance.wasReady && !instance.hasLostLease {
                 self.violation(
                     "\(self.machine.nodes[key.id].name) stops before its user \(self.machine.nodes[user.id].name)"

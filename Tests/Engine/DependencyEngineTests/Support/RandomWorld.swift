@@ -59,6 +59,8 @@ struct RandomWorld {
     var fatalErrors: [ManifoldID] = []
     /// The number of loans of each instance that have neither ended nor been abandoned.
     private(set) var loans: [Key: Int] = [:]
+    /// The manifolds as they were before the current step.
+    private(set) var before: [MachineNode] = []
     private var begun: [ManifoldID: Int] = [:]
     private var queue: [(at: Duration, key: Key, event: Event)] = []
 
@@ -83,9 +85,9 @@ struct RandomWorld {
 
     /// Lets the machine take one step, and checks the result.
     mutating func step(_ body: (inout EngineMachine) throws -> [MachineAction]) rethrows {
-        let before = self.machine.nodes
+        self.before = self.machine.nodes
         let actions = try body(&self.machine)
-        self.noteRequiredOrder(since: before)
+        self.noteRequiredOrder()
         if self.machine.state == .stopping, self.shutdownBegan == nil { self.shutdownBegan = self.now }
         self.perform(actions)
         self.check()
