@@ -134,12 +134,13 @@ import Testing
     @Test("a periodic worker counts as failing if each of its rounds hangs until the worker fails")
     func hangingRounds() throws {
         var rig = try self.leading(self.worker("task").with(\.form, .periodic))
-        for second in 0..<200 where rig.state("leader") == .ready {
+        for second in 0..<70 where rig.state("leader") == .ready {
             if rig.state("task") == .starting {
                 rig.started("task")
                 rig.send(.awaitsRounds(Cadence(interval: .seconds(10))), from: "task")
             } else if second % 20 == 0, rig.state("task") == .ready {
-                rig.failed("task")
+                rig.send(.fail(rig.id("task"), MachineFailure(kind: .failed, message: "stuck")))
+                rig.ended("task")
             }
             rig.advance(.seconds(1))
         }
