@@ -4,6 +4,7 @@ All calls share one WebSocket. With plain HTTPS, each held lease would need its 
 """
 
 import asyncio
+import codecs
 import contextlib
 import itertools
 import logging
@@ -43,6 +44,10 @@ REPLACEMENT_TIME = 1.0
 PING_TIMEOUT = 1.5
 # The methods that wait for an event.
 POLLS = ("Wait", "Watch")
+
+# Otherwise, `getaddrinfo` and `ssl` would import this codec on several threads at once. With gevent 26.9, a thread that
+# waits for another thread's import may never wake up.
+codecs.lookup("idna")
 
 
 class Resolver(AbstractResolver):

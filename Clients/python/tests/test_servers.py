@@ -114,6 +114,27 @@ def test_greenlets_wait_independently_and_a_busy_one_keeps_its_lease(cluster, py
     assert process.stdout.read() == "next\nTrue\n"
 
 
+@pytest.mark.parametrize("patch", PATCHES)
+def test_the_threads_of_the_client_import_nothing(cluster, cleanup, python, patch):
+    """With greenlets, a thread that waits for another thread's import may never wake up."""
+    (closed := cleanup.enter_context(socket.socket())).bind(("127.0.0.1", 0))
+    refusing = cluster.file_with({"controllers": [f"127.0.0.1:{closed.getsockname()[1]}"]})
+    file = cluster.file_with({"controllers": [f"localhost:{port}" for port in cluster.ports]})
+    process = python(f"""
+        {patch}
+        import contextlib, holdfast, os, sys, threading
+        imported = []
+        is_main = lambda: threading.get_native_id() == os.getpid()
+        sys.addaudithook(lambda event, arguments: event == "import" and not is_main() and imported.append(arguments[0]))
+        with contextlib.suppress(holdfast.UnavailableError):
+            holdfast.Client("{refusing}").status("imports", timeout=1)
+        with (client := holdfast.Client("{file}")).lease("imports"):
+            client.list()
+        print(imported)
+        """)
+    assert process.stdout.read() == "[]\n"
+
+
 @pytest.mark.parametrize("patch", ["", *PATCHES])
 def test_an_exit_releases_only_the_leases_whose_work_has_ended(client, serve, name, patch):
     process = serve("python website.py", f"{patch}\nimport holders\nholders.start('{name}')")
