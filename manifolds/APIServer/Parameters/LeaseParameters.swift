@@ -138,7 +138,7 @@ struct LeaseItem: Sendable {
 
     /// Returns the claim that this item describes. With the field `session`, the lease has no duration of its own, and
     /// ends with the holder's session. With `priority`, the client is queued as a candidate if the lease is held. With
-    /// both `priority` and the current holder's `token`, the client becomes a standby; see docs/leases/guarantees.md.
+    /// both `priority` and the current holder's `token`, the client becomes a standby; see docs/leases/api.md.
     func claim() throws(RPCFailure) -> LeaseCommand {
         let isInSession = try self.fields.flag("session") ?? false
         if isInSession, self.fields.raw("duration-ms") != nil {
