@@ -125,6 +125,26 @@ import Testing
         )
     }
 
+    @Test("the service does not start while the file system of its data cannot be mounted")
+    func mounting() async throws {
+        try await Container.run(
+            #"""
+            cluster 1
+            mv 1/data /disk
+            chown -R holdfast: /disk
+            echo '/disk /var/lib/holdfast/1/data no-such-type nofail' >/etc/fstab
+            systemctl daemon-reload
+            systemctl start --no-block holdfastd@1
+            logged 'Dependency failed for .*Holdfast controller'
+            [ $(show ExecMainPID) = 0 ]
+            echo '/disk /var/lib/holdfast/1/data none bind,nofail' >/etc/fstab
+            systemctl daemon-reload
+            systemctl start holdfastd@1
+            holdfast lease run db -- true
+            """#
+        )
+    }
+
     @Test("the port stays open after kill -9, and the events of both processes can be read")
     func events() async throws {
         try await Container.run(

@@ -9,6 +9,8 @@ func controllerUnit() throws {
         heading: [
             "Description=Holdfast controller %i",
             "Documentation=man:holdfastd(8) file:/usr/share/doc/holdfast/docs/cluster/operations.md",
+            "# Without its file system, the controller would join the others as if it had lost its disk.",
+            "RequiresMountsFor=/var/lib/holdfast/%i/data",
         ],
         runCommand: "/usr/bin/holdfastd run --config /var/lib/holdfast/%i/holdfastd.json",
         checkCommand: "/usr/bin/holdfastd check --config /var/lib/holdfast/%i/holdfastd.json",
