@@ -90,12 +90,7 @@ struct NewTokenOptions: ParsableArguments {
                 answer.changed = true
             }
         } catch let error as LeaseClientError where error.isTransient {
-            Terminal.printError(
-                "\(error)\n"
-                    + (self.tokenFile == nil
-                        ? "If the change was applied, the token is \(new.token)\nRepeat the command with this token in --token-file."
-                        : "Repeat the command.")
-            )
+            Terminal.printError("\(error)\n\(self.remedyForUnknownOutcome(token: new.token))")
             return ExitStatus.unknown
         }
         new.model = keptModel ?? answer.models?.first?.uuid ?? own.model
@@ -108,6 +103,19 @@ struct NewTokenOptions: ParsableArguments {
             replacesOwnToken: answer.account == own.account && new.token != own.token
         )
         return ExitStatus.success
+    }
+
+    /// Says how to repeat a command that may have set `token`. With `--save`, the token goes to a file and not into the
+    /// text, which may be logged. That file has a random name, so that it never replaces the token of an earlier attempt.
+    private func remedyForUnknownOutcome(token: String) -> String {
+        guard self.tokenFile == nil, !token.isEmpty else { return "Repeat the command." }
+        if let path = self.save.map({ "\($0).token-\(Hexadecimal.random(byteCount: 4))" }),
+            (try? rewriteText(Array(token.utf8), at: path, newMode: 0o600)) != nil
+        {
+            return "If the change was applied, the token is in \(path)\n"
+                + "Repeat the command with this file in --token-file, and then delete the file."
+        }
+        return "If the change was applied, the token is \(token)\nRepeat the command with this token in --token-file."
     }
 
     /// Prints the result, and saves the account's configuration if it has changed.
@@ -253,7 +261,7 @@ struct AddAccount: ClusterCommand {
 
     static let configuration = CommandConfiguration(
         commandName: "add",
-        abstract: "Add an account, and print its token.",
+        abstract: "Add an account, and print or save its token.",
         discussion: """
             A user holds leases under its own name, such as alice or alice/backup. An agent claims the leadership of its Juju \
             application. An operator also revokes and pins leases, and controls workers. An admin also manages accounts and \
@@ -281,7 +289,7 @@ struct AddAccount: ClusterCommand {
 struct RotateToken: ClusterCommand {
     static let configuration = CommandConfiguration(
         commandName: "rotate",
-        abstract: "Replace the token of an account, and print the new one.",
+        abstract: "Replace the token of an account, and print or save the new one.",
         discussion:
             "Clients with the old token are disconnected at once, or after --keep-old-for. Their leases last until their granted time has passed."
     )

@@ -249,4 +249,27 @@ import Testing
             )
         }
     }
+
+    @Test("a token whose change may have been applied is saved for the next attempt, and not printed")
+    func tokenWithUnknownOutcome() async throws {
+        try await Shell.with { shell in
+            for controller in shell.cluster.controllers { try await shell.cluster.kill9(controller.id) }
+            try await shell.expect(
+                """
+                holdfast account add bob --role user --save bob.json 2>said || true
+                grep "the token is in $(echo bob.json.token-*)" said
+                [ "$(stat -c %a bob.json.token-*)" = 600 ]
+                [ "$(sed -nE '/[0-9a-f]{64}/p' said)" = '' ]
+                """
+            )
+            for controller in shell.cluster.controllers { try shell.cluster.start(controller.id) }
+            try await shell.expect(
+                """
+                holdfast lease run ready -- true
+                holdfast account add bob --role user --save bob.json --token-file bob.json.token-*
+                grep -f bob.json.token-* bob.json
+                """
+            )
+        }
+    }
 }
