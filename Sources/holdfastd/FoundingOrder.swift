@@ -30,7 +30,7 @@ package struct FoundingOrder {
         guard access("\(self.settings.dataDirectory)/identity", F_OK) != 0 else { return nil }
         guard let file = self.settings.clusterSecret?.path, let own = self.settings.ownEntry else {
             throw ConfigurationError(
-                #"the settings lack "controllers" or "cluster-secret": use the same --config and variables as the controller"#
+                #"the settings lack "controllers" or "cluster-secret": give them to the controller, and use its --config and variables"#
             )
         }
         let identity = try ClusterSecret(path: file).temporaryIdentity(of: own, now: Date())

@@ -142,7 +142,8 @@ package enum Enrolment {
             let causes = list.compactMap { problems[$0.address] }.map { " (\($0))" }.joined()
             return .wait(
                 reason: "no cluster answers\(causes). If this controller had data, check that its volume is mounted. "
-                    + "For a new cluster or a restore, run 'holdfastd create' beside \(list[0].address)"
+                    + "Beside \(list[0].address), run 'holdfastd create --from BACKUP' for a restore, "
+                    + "or 'holdfastd create' for a new, empty cluster"
             )
         }
         guard own.address == list[0].address else {

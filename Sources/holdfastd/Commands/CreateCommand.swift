@@ -42,7 +42,8 @@ struct CreateCommand: AsyncParsableCommand {
         case (nil, nil): Terminal.printError("unchanged: a cluster already exists")
         case (nil, _):
             Terminal.printError(
-                "nothing was restored, because a cluster already exists: see 'Restore a backup' in backups.md"
+                "nothing was restored, because a controller has the data of a cluster. To replace that cluster, "
+                    + "stop all controllers, move their data away, and start them again"
             )
             throw ExitCode.failure
         }

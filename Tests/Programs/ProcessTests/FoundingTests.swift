@@ -47,7 +47,7 @@ import Testing
             kill $order; wait $order || true
             restart 3
             says 1 'run this beside' holdfastd create --config 2.json
-            await 'holdfastd health --config 1.json | grep "no cluster answers[.] .*volume is mounted.*holdfastd create"'
+            await 'holdfastd health --config 1.json | grep "no cluster answers[.] .*volume is mounted.*create --from"'
             says 1 'standard input is not a backup' holdfastd create --config 1.json --from - </dev/null
             [ ! -e 1/identity ]
 
@@ -55,7 +55,7 @@ import Testing
             holdfast lease claim db --holder a --for 1h
             holdfast backup backup
             says 0 unchanged holdfastd create --config 1.json
-            says 1 'nothing was restored' holdfastd create --config 1.json --from backup
+            says 1 'nothing was restored.*move their data' holdfastd create --config 1.json --from backup
             says 0 unchanged holdfast cluster open --wait 1h
 
             stop 1 2 3
