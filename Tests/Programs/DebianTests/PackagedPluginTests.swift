@@ -39,6 +39,23 @@ struct PackagedPluginTests {
         )
     }
 
+    @Test("the guide's plugin in Swift compiles, and works under its lease")
+    func guide() async throws {
+        try await self.run(
+            controllers: 1,
+            #"""
+            cat >/template/Sources/Plugin.swift <<'END'
+            \#(try Project.codeBlock("Plugins in Swift", in: "agents/plugins"))
+            func writeReportsUntilCancelled(fencingToken: UInt64) async throws { try await Task.sleep(for: .seconds(999)) }
+            END
+            /template/build --name Report --debug
+            cp /template/Report.so /plugins
+            systemctl reload holdfastd@1
+            await 'holdfast lease list | grep report'
+            """#
+        )
+    }
+
     @Test("a plugin that always traps on the leader crashes each controller at most three times, and no lease is lost")
     func trapOnLeader() async throws {
         try await self.run(
