@@ -106,7 +106,7 @@ struct NewTokenOptions: ParsableArguments {
     }
 
     /// Says how to repeat a command that may have set `token`. With `--save`, the token goes to a file and not into the
-    /// text, which may be logged. That file has a random name, so that it never replaces the token of an earlier attempt.
+    /// text, which may be logged. That file has a random name, so that it never replaces an earlier token.
     private func remedyForUnknownOutcome(token: String) -> String {
         guard self.tokenFile == nil, !token.isEmpty else { return "Repeat the command." }
         if let path = self.save.map({ "\($0).token-\(Hexadecimal.random(byteCount: 4))" }),
