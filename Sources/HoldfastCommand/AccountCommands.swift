@@ -105,8 +105,10 @@ struct NewTokenOptions: ParsableArguments {
         return ExitStatus.success
     }
 
-    /// Says how to repeat a command that may have set `token`. With `--save`, the token goes to a file and not into the
-    /// text, which may be logged. That file has a random name, so that it never replaces an earlier token.
+    /// Returns advice for the user when it is unknown whether the cluster has accepted `token`.
+    ///
+    /// With `--save`, this writes the token to a file, because the advice may end up in a log. Each attempt gets its
+    /// own file, because the token of an earlier attempt may be the valid one.
     private func remedyForUnknownOutcome(token: String) -> String {
         guard self.tokenFile == nil, !token.isEmpty else { return "Repeat the command." }
         if let path = self.save.map({ "\($0).token-\(Hexadecimal.random(byteCount: 4))" }),

@@ -45,8 +45,8 @@ PING_TIMEOUT = 1.5
 # The methods that wait for an event.
 POLLS = ("Wait", "Watch")
 
-# Otherwise, `getaddrinfo` and `ssl` would import this codec on several threads at once. With gevent 26.9, a thread that
-# waits for another thread's import may never wake up.
+# Load this codec now, so that `getaddrinfo` and `ssl` do not import it on several threads at once. With gevent 26.9,
+# a thread that waits for another thread's import may never wake up.
 codecs.lookup("idna")
 
 
