@@ -37,8 +37,8 @@ public final class HeldLease: Sendable {
     /// A random text. It distinguishes this holder from other programs, and other calls of `withLease`, that use the
     /// same name.
     ///
-    /// Outside a session or a plugin, it includes a private part that the cluster never shows. Whoever knows the whole
-    /// text can release the lease, so do not log it.
+    /// Outside a session or a plugin, it includes a private part that the cluster never shows. Any program that has the
+    /// whole text can release the lease, so do not log it.
     public let instance: String
     /// The fencing token. Send it with every request to the resource that the lease protects. The resource should store
     /// the largest token that it has received, and reject requests with a smaller one.

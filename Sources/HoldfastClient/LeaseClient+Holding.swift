@@ -83,8 +83,8 @@ public struct Contender: Sendable, Hashable {
     case pinned(to: String)
     /// The cluster cannot be reached, or cannot grant leases at present. The text describes the problem.
     case unavailable(String)
-    /// A `LeaseStore` had no record of the lease. Somebody may have deleted it while a holder works, so this contender
-    /// has written itself in, and waits this long.
+    /// A `LeaseStore` had no record of the lease. The record may have been deleted while a holder works. So this
+    /// contender has created a record in its own name, and waits this long.
     case missingRecord(wait: Duration)
 
     /// The reason as a text for users.

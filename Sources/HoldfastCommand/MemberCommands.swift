@@ -107,7 +107,7 @@ struct TransferCommand: ClusterCommand {
         let (original, deadline) = (leader.id, ContinuousClock.now + LeaseClient.memberChangeTimeout)
         var term = leader.term
         var reasons: Set<Substring> = []
-        // Check who leads even after a failed call, because the target can still win its election later.
+        // Look up the leader even after a failed call, because the target can still win its election later.
         while id == nil ? leader.id == original : leader.id != id {
             guard .now < deadline else { return (leader.id, false) }
             // If the wrong controller has won an election, pause, so that holders can extend their leases before the

@@ -2,7 +2,7 @@
 struct PrefixBlock: Sendable {
     /// The full prefix, such as `tenants/north`.
     var prefix: String
-    /// The prefix of the block that contains this one. Nil if there is none, even if `prefix` has a slash.
+    /// The prefix of the block that contains this one. Nil for an outermost block, even if `prefix` has a slash.
     var container: String?
     let site: String
     /// The file name of the plugin that declares the block, or nil if it was compiled into the program.
@@ -66,8 +66,8 @@ struct ScopeDeclaration: Sendable {
 /// nearest scope that has it. A name that no scope has stays unchanged.
 struct NameResolver {
     let declaration: (_ prefix: String) -> ScopeDeclaration?
-    /// Returns the scope of the manifold with this full name, or nil if there is none. This finds the manifolds that
-    /// were installed in a scope after its declaration.
+    /// Returns the scope of the manifold with this full name, or nil if no manifold has that name. This finds the
+    /// manifolds that were installed in a scope after its declaration.
     var installedScope: (_ name: String) -> String? = { _ in nil }
     /// Whether a manifold that was added to a scope after its declaration needs the group with this full name.
     var isAddedGroup: (_ name: String) -> Bool = { _ in false }

@@ -70,7 +70,7 @@ extension EngineRunner {
     }
 
     /// The leaderships that wait for their store or end a tenure, and the workers that stop with them. Empty unless the
-    /// engine has other work: a ready worker that is nobody's input, and that needs no lease.
+    /// engine has other work: a ready worker that needs no lease, and that no other worker has as an input.
     package var interruptedLeaderWork: (leaderships: Set<String>, stopping: Set<String>) {
         let nodes = self.machine.nodes
         let leaderships = nodes.filter { node in

@@ -42,7 +42,7 @@ public struct ReloadableGraph<Settings: Equatable & Sendable>: Sendable {
     }
 }
 
-/// Who has created the graph that an engine's reloads replace.
+/// The creator of the graph that an engine's reloads replace.
 enum ReloadOwner: Sendable {
     case engineCreator
     case worker(WorkerLog)

@@ -74,7 +74,7 @@ public final class KubernetesLeaseStore: LeaseStore {
         )
     }
 
-    /// Returns the record of a Lease, or nil if there is none.
+    /// Returns the record of a Lease, or nil if the Lease does not exist.
     ///
     /// - Throws: `LeaseClientError` or `CancellationError`.
     public func read(_ name: String) async throws -> LeaseRecord? { try await self.object(name)?.record }

@@ -32,7 +32,7 @@ public struct LeaseRecord: Sendable, Hashable {
 /// goes on without its result. The library retries after all errors, except for a `LeaseClientError` with the code
 /// `configuration`, `notValid` or `unauthorized` while it waits for the lease.
 public protocol LeaseStore: Sendable {
-    /// Returns the record of a lease with its version, or nil if there is none.
+    /// Returns the record of a lease with its version, or nil if the store has no such record.
     func read(_ name: String) async throws -> LeaseRecord?
 
     /// Stores `record` in one atomic step, if the stored version is `record.version`.

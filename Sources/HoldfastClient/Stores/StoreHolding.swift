@@ -9,7 +9,7 @@ import HoldfastUtilities
 ///
 /// - A released lease is taken at once.
 /// - A held lease is taken when its record has been unchanged for its duration, on this contender's clock.
-/// - A missing record may have been deleted while somebody works. The contender writes itself in, and extends the lease
+/// - A missing record may have been deleted while a holder works. The contender writes itself in, and extends the lease
 ///   for the longest duration that it knows before it begins. This is its *probation*.
 struct StoreHolding: Sendable {
     enum Answer: Sendable {
@@ -198,7 +198,7 @@ struct StoreHolding: Sendable {
             self.largestToken = max(min(self.largestToken, .max - 1) + 1, unixTime)
             self.claim = (self.largestToken, needsProbation)
             record.token = self.largestToken
-            // Whoever takes over from this contender must wait for the rest of its probation too.
+            // The next holder must also wait for the rest of this contender's probation.
             if needsProbation { record.duration = self.longestDuration }
         case .owning(let token, let worksFrom, _):
             record.token = token

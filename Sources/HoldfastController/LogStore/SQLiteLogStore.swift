@@ -131,7 +131,7 @@ package final class SQLiteLogStore: LogStore, @unchecked Sendable {
             uses = try database.countUse(after: expected)
         }
         // Saving the new `LogOrigin` can fail, for example on a full disk. Ignore that if an earlier origin exists,
-        // because it stays valid. Throw only if there is none (`expected` is 0).
+        // because it stays valid. Without an earlier origin, `expected` is 0.
         do { try LogOrigin.save(of: self.path, uses: uses) } catch { if expected == 0 { throw error } }
     }
 

@@ -21,7 +21,6 @@ package protocol APIServer: Sendable {
     func acceptPeers(_ acceptor: PeerAcceptor?)
 }
 
-/// The name prefix of internal entries in the table of accounts. Nobody can log in with them. Such an entry either
-/// records the address of a removed controller, or is an unused token for joining the cluster that release 0.8 has left
-/// behind.
+/// The name prefix of internal entries in the table of accounts. They allow no log-in. Such an entry either records the
+/// address of a removed controller, or is an unused token for joining the cluster that release 0.8 has left behind.
 package let reservedAccountPrefix = "user-join-"

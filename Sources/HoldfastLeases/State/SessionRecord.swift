@@ -27,7 +27,7 @@ struct SessionRecord: Sendable {
 
     mutating func leaseRemoved() { self.count -= 1 }
 
-    /// Returns the slot of the newest lease in the session, or nil if there is none.
+    /// Returns the slot of the newest lease in the session, or nil if the session has no lease.
     mutating func newest(inSession session: Int, _ leases: ChunkedArray<LeaseRecord>) -> Int? {
         while let last = self.tickets.last {
             if Self.isTicket(last, inSession: session, leases) { return Int(last.slot) }

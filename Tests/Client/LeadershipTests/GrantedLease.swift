@@ -4,7 +4,7 @@ import HoldfastUtilities
 @testable import HoldfastClient
 @testable import HoldfastLeadership
 
-/// A real `HeldLease` without a cluster, which is granted anew at each start of its manifold.
+/// A real `HeldLease` without a cluster, which is granted again at each start of its manifold.
 final class GrantedLease: Sendable {
     private struct Holder: Worker {
         let permit: LeasePermit

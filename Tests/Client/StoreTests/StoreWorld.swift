@@ -85,7 +85,7 @@ struct StoreWorld {
 
     mutating func kill(_ index: Int) { self.contenders[index].isAlive = false }
 
-    /// Deletes the record, or replaces it with one that nobody has held.
+    /// Deletes the record, or replaces it with one that has never had a holder.
     mutating func delete(leavingEmptyRecord: Bool = false) {
         self.store(
             leavingEmptyRecord

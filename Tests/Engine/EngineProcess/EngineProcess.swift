@@ -25,7 +25,7 @@ import Logging
         func end(isUnused: Bool, hasFailed: Bool) {}
     }
 
-    /// A lease that ends only when its holder gives it up, and that nobody else can get for a long time.
+    /// A lease that ends only when its holder gives it up, and that no other contender can get for a long time.
     private struct SafeLease: Permit {
         private let hasExpired = FirstResult<Void>()
 

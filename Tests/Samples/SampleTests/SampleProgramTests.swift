@@ -89,7 +89,8 @@ import Testing
         }
     }
 
-    /// Connects only to `port`. A `LeaseClient` could also try the addresses in the sample, which belong to nobody.
+    /// Connects only to `port`. A `LeaseClient` could also try the addresses in the sample, which are not those of this
+    /// test's controller.
     private func logIn(_ account: String, _ token: String, port: Int, _ client: ClientConfiguration) async throws
         -> RPCClient
     {

@@ -24,8 +24,8 @@ final class SimulatedProgram {
         case otherClaimEnded
     }
 
-    /// Who has queued a claim: `own` for the program's lease, and `other` for any other lease that is claimed through
-    /// the same client.
+    /// The origin of a queued claim: `own` for the program's lease, and `other` for any other lease that is claimed
+    /// through the same client.
     enum Contender { case own, other }
 
     /// A lease that programs hold for a longer duration than their first claim may request. A holder reaches the full
