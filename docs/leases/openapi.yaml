@@ -72,7 +72,7 @@ paths:
       operationId: extend
       summary: Extend a lease
       description: >-
-        Send this after `next-renewal-in-ms`. An extension never shortens a lease.
+        Send this after `next-renewal-in-ms` at the latest. An extension never shortens a lease.
       requestBody:
         required: true
         content:
