@@ -15,10 +15,13 @@ package struct Backup: Sendable {
     package init(path: String) throws { try self.init(Self.map(path), name: path) }
 
     static func map(_ path: String) throws(ConfigurationError) -> Data {
-        guard let file = BackupFile.map(path) else {
-            throw ConfigurationError("\(path) cannot be read: check the path, and let user \(geteuid()) read the file")
+        if let file = BackupFile.map(path) { return file }
+        guard access(path, R_OK) != 0 else {
+            throw ConfigurationError("cannot read \(path) as a file: name a file that 'holdfast backup' has written")
         }
-        return file
+        let code = errno
+        let remedy = code == EACCES ? "let user \(geteuid()) read the file" : "check the path"
+        throw ConfigurationError("cannot read \(path) (\(String(cString: strerror(code)))): \(remedy)")
     }
 
     /// - Parameter name: the file's name in errors.

@@ -49,6 +49,8 @@ import Testing
             says 1 'run this beside' holdfastd create --config 2.json
             await 'holdfastd health --config 1.json | grep "no cluster answers[.] .*volume is mounted.*create --from"'
             says 1 'standard input is not a backup' holdfastd create --config 1.json --from - </dev/null
+            says 1 'missing (No such file or directory): check the path' holdfastd create --config 1.json --from missing
+            says 1 'cannot read [.] as a file' holdfastd create --config 1.json --from .
             [ ! -e 1/identity ]
 
             says 0 'founded a cluster' holdfastd create --config 1.json
