@@ -1,6 +1,7 @@
 import asyncio
 import logging
 import threading
+from collections.abc import Callable, Iterable
 
 from ._background import log, now, spawn
 from ._errors import ClosedError, HoldfastError, LeaseHeldError, UnavailableError
@@ -30,8 +31,8 @@ class Acquisition:
         self.is_in_block = self.is_released = False
         # The task that runs the code inside the block.
         self.block_task: asyncio.Task[object] | None = None
-        # The instances of the blocks around the caller, if it waits without a limit. They never give up their leases.
-        self.enclosing_instances: set[str] = set()
+        # Lists the blocks around the caller, if it waits without a limit. They never give up their leases.
+        self.enclosing_blocks: Callable[[], Iterable[Acquisition]] = tuple
         self._enclosed_slots: set[str] = set()
         # A client without references would be closed.
         self._client, self._sender = client, sender
@@ -93,7 +94,7 @@ class Acquisition:
 
     def _found_holder(self, slot: str, instance: str | None) -> None:
         """Only the cluster knows whether two clients mean the same lease, so its answers reveal a nested block."""
-        if instance in self.enclosing_instances:
+        if any(block.instance == instance for block in self.enclosing_blocks()):
             self._enclosed_slots.add(slot)
             if len(self._enclosed_slots) == len(self.claim.slots):
                 self.acquired.resolve(nesting_error(self.claim))

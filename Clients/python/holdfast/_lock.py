@@ -54,11 +54,11 @@ class BaseLock:
 
     def _new_user(self, timeout: float, task: asyncio.Task[object] | None = None) -> User:
         require_waiting()
-        enclosing = enclosing_blocks(task) if timeout == inf else []
-        if (holder := self._holders.get(os.getpid())) and holder.acquisition in enclosing:
+        enclosing = enclosing_blocks(task) if timeout == inf else tuple
+        if (holder := self._holders.get(os.getpid())) and holder.acquisition in enclosing():
             raise nesting_error(self._claim)
         acquisition = Acquisition(self._claim, self._state().sender, timeout, client=self._state)
-        acquisition.task, acquisition.enclosing_instances = task, {block.instance for block in enclosing}
+        acquisition.task, acquisition.enclosing_blocks = task, enclosing
         return User(acquisition)
 
     def _enqueue(self, user: User) -> None:

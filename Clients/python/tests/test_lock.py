@@ -2,13 +2,16 @@ import asyncio
 import contextlib
 import contextvars
 import gc
+import itertools
 import threading
+import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from local_cluster import wait_for
 
 import holdfast
+from holdfast import _nesting
 from holdfast._claims import TURNS, ClaimQueue
 from holdfast._connection import Connection
 from holdfast._holding import Attempt
@@ -55,6 +58,44 @@ def test_nested_blocks_can_use_each_slot_once(client, name):
         assert first.name != second.name
         with pytest.raises(RuntimeError, match="would wait forever"), client.lease(name, slots=2):
             pass
+
+
+def test_nested_blocks_need_the_same_memory_at_each_depth(client, name):
+    def bytes_for(numbers):
+        gc.collect()
+        before = tracemalloc.get_traced_memory()[0]
+        for number in numbers:
+            blocks.enter_context(client.lease(f"{name}-{number}", duration=600))
+        gc.collect()
+        return tracemalloc.get_traced_memory()[0] - before
+
+    with contextlib.ExitStack() as blocks:
+        bytes_for(range(10))
+        tracemalloc.start()
+        blocks.callback(tracemalloc.stop)
+        outer, _, inner = [bytes_for(range(first, first + 150)) for first in [10, 160, 310]]
+        assert inner < outer * 1.4
+        for number in [0, 200, 459]:
+            with pytest.raises(RuntimeError, match="would wait forever"), client.lease(f"{name}-{number}"):
+                pass
+
+
+def test_overlapping_blocks_are_forgotten_when_they_have_ended(client, name):
+    def hand_over_hand():
+        locks = [client.lease(f"{name}-{number}") for number in range(50)]
+        locks[0].__enter__()
+        for earlier, later in itertools.pairwise(locks):
+            later.__enter__()
+            earlier.__exit__(None)
+        with pytest.raises(RuntimeError, match="would wait forever"), client.lease(f"{name}-49"):
+            pass
+        locks[-1].__exit__(None)
+        entry, length = _nesting._entered.get(), 0
+        while entry:
+            entry, length = entry.earlier, length + 1
+        return length
+
+    assert contextvars.Context().run(hand_over_hand) <= 3
 
 
 def test_a_task_cannot_nest_blocks_but_a_task_that_it_starts_waits_for_its_turn(cluster, client, name):
