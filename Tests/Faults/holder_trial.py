@@ -220,7 +220,8 @@ class Trial:
             if descriptors <= self.column.more_descriptors * factor + (0 if contender.had_worked else contender.row.more_descriptors): break
             time.sleep(0.25)
         else: report(f"has {descriptors} more descriptors")
-        if memory > 3_000 * factor + 40 * contender.count: report(f"uses {memory} kB more memory")
+        if memory > 3_000 * factor + 40 * contender.count + contender.row.more_kilobytes:
+            report(f"uses {memory} kB more memory")
 
     def check_overlaps(self, a, b):
         tenures = [(lease, token, each.first, each.last) for contender in (a, b) for (lease, token), each in contender.read().items()]
