@@ -174,6 +174,8 @@ class Runner:
                     self._wait.cancel()
                 if self._latest:
                     self.sender.withdraw(self._latest)
+                # Only the garbage collector frees this object. The operation would keep its connection's large buffers.
+                self._latest = None
                 self._on_end()
 
     async def _wait_for(self, wait: Wait) -> None:

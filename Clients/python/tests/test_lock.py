@@ -5,6 +5,7 @@ import gc
 import itertools
 import threading
 import tracemalloc
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -159,6 +160,19 @@ def test_tasks_share_a_lock_and_closing_waits_for_the_release(client, name):
         assert list(map(type, await tasks)) == [holdfast.LeaseLostError, holdfast.ClosedError]
 
     asyncio.run(run())
+
+
+def test_an_ended_tenure_keeps_no_old_connection_in_memory(network, name, cleanup):
+    gc.disable()
+    cleanup.callback(gc.enable)
+    with holdfast.Client(network.file) as client:
+        with client.lease(name):
+            old = weakref.ref(client._state.controllers.current)
+        network.set("reset")
+        wait_for("the connection ends", lambda: not old().is_usable)
+        network.set("up")
+        assert client.status(name).holder is None
+        wait_for("the connection is freed", lambda: old() is None, seconds=10)
 
 
 def test_a_dropped_lock_and_client_keep_their_lease(client, name):
