@@ -112,6 +112,8 @@ class Acquisition:
                 return
         if isinstance(result, Lease):
             self.lease, self._winner = result, runner
+        # The list of blocks can be long, and only a wait needs it.
+        self.enclosing_blocks = tuple
         self.acquired.resolve(result)
         for other in self._runners:
             if other is not runner:
