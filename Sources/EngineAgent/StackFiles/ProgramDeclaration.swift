@@ -252,10 +252,12 @@ package struct ProgramDeclaration: AgentSettings {
 
     /// Returns the manifold that runs this declaration, which is that of `entry`.
     ///
+    /// - Parameter jobs: the variables of the jobs that may write the program's files of variables.
     /// - Parameter endStack: receives the exit status of a program with `ends-stack`.
     func manifold(
         for entry: ProgramEntry,
         needs inputs: NamedInputs,
+        after jobs: [ProgramVariables],
         hasCluster: Bool,
         endStack: @escaping @Sendable (Int32) -> Void
     ) -> Manifold {
@@ -266,6 +268,7 @@ package struct ProgramDeclaration: AgentSettings {
             leases,
             _,
             _ in
+            entry.variables[entry.workerName]?.recordStart(at: .sinceBoot(), after: jobs)
             var program = self.program(self.command, with: try entry.variablesForStart())
             if self.endsStack { program.onExit = endStack }
             if let address = self.address, let device = self.device { program.floatingAddress = (address, device) }

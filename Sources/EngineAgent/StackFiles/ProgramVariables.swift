@@ -13,14 +13,28 @@ final class ProgramVariables: Equatable, Sendable {
         /// The program has not started yet. A job may still create its files.
         case unread
         case unreadable
-        /// `isOutdated` says that an operator has restarted the program. Its next start reads the files again, because
-        /// a job that restarts with it may change them.
+        /// `isOutdated` says that an operator has restarted the program, or that a job has run again. The program's
+        /// next start then reads the files again.
         case read([String: String], isOutdated: Bool = false)
     }
 
     let state: Locked<State>
+    /// The time of the program's latest start, or zero. All objects for one program share it.
+    private let latestStart: Locked<Duration>
 
-    init(_ state: State = .unread) { self.state = Locked(state) }
+    init(_ state: State = .unread, replacing old: ProgramVariables? = nil) {
+        self.state = Locked(state)
+        self.latestStart = old?.latestStart ?? Locked(.zero)
+    }
+
+    /// Records a start. Marks the variables as outdated if one of `jobs` has started since the previous start.
+    func recordStart(at now: Duration, after jobs: [ProgramVariables]) {
+        let previous = self.latestStart.withLock { exchange(&$0, with: now) }
+        guard jobs.contains(where: { job in job.latestStart.withLock { $0 > previous } }) else { return }
+        self.state.withLock { state in
+            if case .read(let values, _) = state { state = .read(values, isOutdated: true) }
+        }
+    }
 
     static func == (left: ProgramVariables, right: ProgramVariables) -> Bool { left === right }
 }
@@ -61,10 +75,12 @@ extension ProgramEntry {
         for worker in self.workers {
             let old = previous[worker.workerName] ?? ProgramVariables()
             let state = old.state.withLock { $0 }
-            var new = state == .unreadable ? ProgramVariables() : old
+            var new = state == .unreadable ? ProgramVariables(replacing: old) : old
             do {
                 let (values, warnings) = try worker.readVariables()
-                if case .read(let used, _) = state, used != values { new = ProgramVariables(.read(values)) }
+                if case .read(let used, _) = state, used != values {
+                    new = ProgramVariables(.read(values), replacing: old)
+                }
                 self.warnings += warnings.filter { !self.warnings.contains($0) }
                 self.searchPath = values["PATH"]
             } catch let error as UnreadableFile {

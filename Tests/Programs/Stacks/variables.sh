@@ -24,5 +24,23 @@ fails 78 holdfast-agent check 2>>errors
 for command in reload 'restart other web'; do fails 1 holdfast-agent $command 2>>errors; done
 [ $(grep -c '/shop/.env:2: a quote' errors) = 3 ]
 started web 4; started other 1
+
+# A job that runs again can change the file for all programs that wait for it.
+echo PASSWORD=sword3 >.env
+sed -i 's/^make:.*/make: {command: echo PASSWORD=sword5 >.env, job: true}/' holdfast.yaml
+holdfast-agent reload
+started mail 5
+await 'grep "^sword5 " /tmp/web && grep -x sword5 /tmp/mail'
+echo PASSWORD=sword6 >.env
+engine signal web KILL
+started mail 6
+await '[ "$(tail -n 3 /tmp/mail | xargs)" = "sword3 sword5 sword5" ]'
+# The same applies to a new job, although the declaration of mail stays the same.
+echo PASSWORD=sword5 >.env
+sed -i 's/needs: make/needs: [make, renew]/' holdfast.yaml
+echo 'renew: {command: echo PASSWORD=sword7 >.env, job: true}' >>holdfast.yaml
+holdfast-agent reload
+await 'grep -x sword7 /tmp/mail'
+
 (holdfast-agent status --format json; holdfast-agent logs; curl '127.0.0.1:8081/?worker=web') >shown
 fails 1 grep sword shown errors log
