@@ -301,7 +301,7 @@ if parts.contains("benchmarks") {
             ["HoldfastClient", "HoldfastCommandLine", "HoldfastLoadReport"]
         ),
         executable("holdfast-benchmarks", in: "Benchmarks", ["HoldfastMetricsClient"] + programs)
-            .excluding("leaseclaimer", "LoadReport", "Peers", "Scripts"),
+            .excluding("leaseclaimer", "LoadReport", "Peers", "Scripts", "juju-experiments.md", "juju-experiments.svg"),
         tests("LoadTests", in: "Load", ["leaseclaimer"]),
     ]
 }
