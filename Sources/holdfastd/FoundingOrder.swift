@@ -27,6 +27,8 @@ package struct FoundingOrder {
 
     /// Returns the addresses of the new cluster's controllers when all have joined, or nil if a cluster exists.
     package func give() async throws -> [String]? {
+        // Check the backup first. If a cluster exists, the caller advises taking it down for the restore.
+        let contents = try await NIOThreadPool.singleton.runIfActive { [backup] in try backup.map(Self.read) }
         guard access("\(self.settings.dataDirectory)/identity", F_OK) != 0 else { return nil }
         guard let file = self.settings.clusterSecret?.path, let own = self.settings.ownEntry else {
             throw ConfigurationError(
@@ -34,7 +36,6 @@ package struct FoundingOrder {
             )
         }
         let identity = try ClusterSecret(path: file).temporaryIdentity(of: own, now: Date())
-        let contents = try await NIOThreadPool.singleton.runIfActive { [backup] in try backup.map(Self.read) }
         var connection: RPCClient?
         var isFounded = false
         try await self.repeating(orElse: "nothing was founded") {

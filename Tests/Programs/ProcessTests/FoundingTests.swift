@@ -58,6 +58,7 @@ import Testing
             holdfast backup backup
             says 0 unchanged holdfastd create --config 1.json
             says 1 'nothing was restored.*move their data' holdfastd create --config 1.json --from backup
+            says 1 'cannot read missing' holdfastd create --config 1.json --from missing
             says 0 unchanged holdfast cluster open --wait 1h
 
             stop 1 2 3
