@@ -102,8 +102,9 @@ import Testing
                     return head + end + elements.map { dash + self.scalar($0, isInFlow: false) + "\n" }.joined()
                 case .mapping, .list: return head + " " + self.flow(value) + end
                 case .text(let text) where self.oneIn(4):
-                    // A comment that is indented as far as the text would be part of it.
-                    return head + " " + self.pick(["|-", ">-"]) + end + inner + "  " + text + "\n"
+                    // A comment that is indented as far as the text would be part of it. The next program's comment can
+                    // have up to four spaces.
+                    return head + " " + self.pick(["|-", ">-"]) + end + inner + "    " + text + "\n"
                 default: return head + " " + self.scalar(value, isInFlow: false) + end
                 }
             }.joined()
