@@ -13,17 +13,28 @@ package final class HTTPSClient: Sendable {
         typealias InboundIn = HTTPClientResponsePart
 
         let response = Locked<Response.Continuation?>(nil)
+        /// The first error of the connection. The TLS handshake can fail before a task waits for a response.
+        private let failure = Locked<(any Error)?>(nil)
+
+        /// Ends the response with the connection's first error, or else with `error`.
+        func finish(throwing error: (any Error)?) {
+            let cause: (any Error)? = self.failure.withLock { failure in
+                failure = failure ?? error
+                return failure
+            }
+            self.response.withLock { $0 }?.finish(throwing: cause)
+        }
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
             self.response.withLock { $0 }?.yield(Self.unwrapInboundIn(data))
         }
 
         func errorCaught(context: ChannelHandlerContext, error: any Error) {
-            self.response.withLock { $0 }?.finish(throwing: error)
+            self.finish(throwing: error)
             context.close(promise: nil)
         }
 
-        func channelInactive(context: ChannelHandlerContext) { self.response.withLock { $0 }?.finish() }
+        func channelInactive(context: ChannelHandlerContext) { self.finish(throwing: nil) }
     }
 
     private typealias Connection = (channel: any Channel, reader: Reader)
@@ -66,7 +77,7 @@ package final class HTTPSClient: Sendable {
         if let body { request.headers.add(name: "Content-Length", value: "\(body.count)") }
         channel.write(HTTPClientRequestPart.head(request), promise: nil)
         if let body { channel.write(HTTPClientRequestPart.body(.byteBuffer(ByteBuffer(bytes: body))), promise: nil) }
-        channel.writeAndFlush(HTTPClientRequestPart.end(nil)).whenFailure { continuation.finish(throwing: $0) }
+        channel.writeAndFlush(HTTPClientRequestPart.end(nil)).whenFailure { reader.finish(throwing: $0) }
         var head: HTTPResponseHead?
         for try await part in parts {
             switch (part, head) {
