@@ -66,6 +66,14 @@ func library(_ name: String, in path: String? = nil, _ uses: Dependencies = []) 
     .target(name: name, dependencies: ["HoldfastUtilities"] + uses, path: path, swiftSettings: settings)
 }
 
+/// A target with C code.
+func cLibrary(_ name: String) -> Target { .target(name: name, path: "Sources/C/\(name)") }
+
+/// The headers of a system library. `apt` names the package that SwiftPM recommends if pkg-config does not find it.
+func systemLibrary(_ name: String, pkgConfig: String? = nil, apt: String? = nil) -> Target {
+    .systemLibrary(name: name, path: "Sources/C/\(name)", pkgConfig: pkgConfig, providers: apt.map { [.apt([$0])] })
+}
+
 func executable(_ name: String, in path: String? = nil, _ uses: Dependencies) -> Target {
     .executableTarget(name: name, dependencies: uses, path: path, swiftSettings: settings)
 }
@@ -142,20 +150,20 @@ let package = Package(
     ],
     targets: [
         // C code. Each part is a target of its own, because its constructors must not run in other programs.
-        .systemLibrary(name: "HoldfastCOpenSSL", pkgConfig: "libcrypto", providers: [.apt(["libssl-dev"])]),
-        .systemLibrary(name: "HoldfastCSQLite", pkgConfig: "sqlite3", providers: [.apt(["libsqlite3-dev"])]),
-        .systemLibrary(name: "HoldfastCZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
-        .systemLibrary(name: "HoldfastCElf"),
-        .systemLibrary(name: "HoldfastCRaft"),
+        systemLibrary("HoldfastCOpenSSL", pkgConfig: "libcrypto", apt: "libssl-dev"),
+        systemLibrary("HoldfastCSQLite", pkgConfig: "sqlite3", apt: "libsqlite3-dev"),
+        systemLibrary("HoldfastCZlib", pkgConfig: "zlib", apt: "zlib1g-dev"),
+        systemLibrary("HoldfastCElf"),
+        systemLibrary("HoldfastCRaft"),
         // Without `pkgConfig`, packages that do not use these libraries get no warning if they are missing.
-        .systemLibrary(name: "HoldfastCSystemd"),
-        .systemLibrary(name: "HoldfastCYAML"),
-        .target(name: "HoldfastCAgent"),
-        .target(name: "HoldfastCCrash"),
-        .target(name: "HoldfastCDashboard"),
-        .target(name: "HoldfastCFileIdentity"),
-        .target(name: "HoldfastCProcess"),
-        .target(name: "HoldfastCWorkerGuard"),
+        systemLibrary("HoldfastCSystemd"),
+        systemLibrary("HoldfastCYAML"),
+        cLibrary("HoldfastCAgent"),
+        cLibrary("HoldfastCCrash"),
+        cLibrary("HoldfastCDashboard"),
+        cLibrary("HoldfastCFileIdentity"),
+        cLibrary("HoldfastCProcess"),
+        cLibrary("HoldfastCWorkerGuard"),
 
         // General code
         .target(name: "HoldfastUtilities", dependencies: [heap], swiftSettings: settings),
@@ -279,7 +287,7 @@ if parts.contains("static") {
         "-Wl,--wrap=dlopen,--build-id=sha1,--icf=safe,-z,pack-relative-relocs",
     ]
     package.targets += [
-        .target(name: "HoldfastCStatic"),
+        cLibrary("HoldfastCStatic"),
         executable("holdfast-static", ["HoldfastCommand", "HoldfastCStatic", "HoldfastStackAgent"])
             .linked(forQuickStart + [.unsafeFlags(flags.flatMap { ["-Xclang-linker", $0] })]),
     ]
