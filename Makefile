@@ -54,7 +54,7 @@ FORMATTED := Package.swift Sources manifolds Tests Benchmarks Examples Scripts/*
 export HOLDFAST_SLOW_TESTS := 1
 export SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH := 16
 FEW_AT_ONCE := SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
-LOGIC_TESTS := CoreTests LogStoreTests ToolTests
+LOGIC_TESTS := CoreTests LogStoreTests SimulatorTests FuzzingTests
 only = $(patsubst %,--filter ^%\\.,$(1))
 # Debian's own Python, which has the package python3-selenium.
 BROWSER_PYTHON := /usr/bin/python3 -B
@@ -128,15 +128,15 @@ release: image
 
 # Runs the guides for containers on a real Docker and a real Kubernetes. Needs root and micromamba.
 test-containers: image
-	Tests/Containers/check holdfast-image.tar
+	Tests/Programs/Containers/check holdfast-image.tar
 
 # Tests the package on new installations of Debian. `make test-all` tests only a debug build, and only on this system.
 test-debian: deb build-tests
-	Packaging/test-debian holdfast.deb
+	Tests/Long/debian holdfast.deb
 
 # Tests an upgrade from the commit PREVIOUS, and the downgrade to it.
 test-upgrade: build-tests
-	Scripts/test-upgrade $(PREVIOUS)
+	Tests/Long/upgrade $(PREVIOUS)
 
 plugin-sdk: build
 	@Scripts/plugin-sdk --build .build/release --output plugin-sdk
@@ -144,7 +144,7 @@ plugin-sdk: build
 simulate: build-tests
 	nice -n 19 $(SWIFT_TEST) $(call only,LongTests)
 	nice -n 19 $(SWIFT_RELEASE) --product holdfast-simulate
-	@nice -n 19 Tests/Simulator/run $(SEEDS)
+	@nice -n 19 Tests/Long/simulate $(SEEDS)
 
 faults: $(addprefix faults-,$(or $(ONLY),$(FAULT_PARTS)))
 
@@ -154,32 +154,32 @@ build-faults: build
 
 # The table of holders and faults.
 faults-holders-1 faults-holders-2 faults-holders-3: faults-holders-%: build-faults
-	$(WITH_PYTHON) Tests/Faults/holders --third $*
+	$(WITH_PYTHON) Tests/Programs/Faults/holders --third $*
 
 faults-kubernetes: build-faults
-	Tests/Faults/kubernetes
+	Tests/Programs/Faults/kubernetes
 
 faults-signals: build-faults
-	Tests/Faults/lease-run-faults --rounds $(ROUNDS)
-	$(WITH_PYTHON) Tests/Faults/lease-run-faults --python --rounds $$(($(ROUNDS) / 2))
+	Tests/Programs/Faults/lease-run-faults --rounds $(ROUNDS)
+	$(WITH_PYTHON) Tests/Programs/Faults/lease-run-faults --python --rounds $$(($(ROUNDS) / 2))
 	@Tests/Programs/Stacks/install-launchers
 	/usr/bin/python3 -B Tests/Programs/Stacks/spellings.py .build/release --busy
 
 faults-stack: build-faults
-	Tests/Faults/stack
+	Tests/Programs/Faults/stack
 
 faults-restarts: build-faults
-	Tests/Faults/cut-off-after-claim
-	Tests/Faults/standbys
-	Tests/Faults/rolling-restarts
-	Tests/Faults/rolling-restarts --round-trip-ms 300 --seconds 15
+	Tests/Programs/Faults/cut-off-after-claim
+	Tests/Programs/Faults/standbys
+	Tests/Programs/Faults/rolling-restarts
+	Tests/Programs/Faults/rolling-restarts --round-trip-ms 300 --seconds 15
 
 faults-disks: build-faults
-	Tests/Faults/disk-faults
-	Tests/Faults/history-faults
+	Tests/Programs/Faults/disk-faults
+	Tests/Programs/Faults/history-faults
 
 faults-pods: build-faults
-	seq 0 25 75 | xargs -n 1 -P 4 Tests/Faults/pods --rounds 25 --seed
+	seq 0 25 75 | xargs -n 1 -P 4 Tests/Programs/Faults/pods --rounds 25 --seed
 
 test: $(if $(filter-out engine,$(or $(ONLY),all)),setup)
 	@Scripts/steps $(steps_of_test)
@@ -213,7 +213,7 @@ test-locks: build-tests
 	@Scripts/lint-locks .build/debug/holdfastd .build/debug/holdfast .build/debug/holdfast-agent
 
 test-compiler-messages: build-tests
-	@Tests/Engine/CompilerMessages/check
+	@Tests/Interface/CompilerMessages/check
 
 # RENEW=1 updates the files that list the interface.
 test-interface: build-tests
@@ -230,13 +230,13 @@ test-stacks: build-tests
 	/usr/bin/python3 Tests/Programs/Stacks/env_files.py .build/debug/holdfast-agent
 	@Tests/Programs/Stacks/install-launchers
 	/usr/bin/python3 -B Tests/Programs/Stacks/spellings.py .build/debug
-	@Scripts/test-setup
-	@Tests/Containers/admin-scripts
+	@Tests/Programs/set-up
+	@Tests/Programs/Containers/admin-scripts
 
 test-pods: build-tests
-	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --procedures
-	HOLDFAST_PROGRAMS=.build/debug Tests/Faults/pods --ipv6 --rounds 5
-	echo 0 1 2 3 4 5 6 7 9 10 | HOLDFAST_PROGRAMS=.build/debug xargs -n 1 -P 4 Tests/Faults/pods --careless --rounds 1 --seed
+	HOLDFAST_PROGRAMS=.build/debug Tests/Programs/Faults/pods --procedures
+	HOLDFAST_PROGRAMS=.build/debug Tests/Programs/Faults/pods --ipv6 --rounds 5
+	echo 0 1 2 3 4 5 6 7 9 10 | HOLDFAST_PROGRAMS=.build/debug xargs -n 1 -P 4 Tests/Programs/Faults/pods --careless --rounds 1 --seed
 
 test-processes: build-tests
 	$(SWIFT_BUILD) --product generate-manual
@@ -265,16 +265,16 @@ test-python: build-tests
 # A part of the table of `make faults`. Three columns always run, and the commit chooses the others.
 test-holders: build-tests
 	@Clients/python/tests/install
-	HOLDFAST_PROGRAMS=.build/debug $(WITH_PYTHON) Tests/Faults/holders --sample 3 --jobs 1
+	HOLDFAST_PROGRAMS=.build/debug $(WITH_PYTHON) Tests/Programs/Faults/holders --sample 3 --jobs 1
 
 # Repeats each event that can recur without end, and checks that nothing grows. ROWS= selects rows, such as
 # controller/,log-pipe.
 test-age: build-tests
 	@Clients/python/tests/install
-	$(WITH_PYTHON) Tests/Faults/age $(ROWS)
+	$(WITH_PYTHON) Tests/Programs/Faults/age $(ROWS)
 
 test-browser: build-tests
-	$(BROWSER_PYTHON) -m unittest discover --verbose --start-directory Tests/Controller/Dashboard
+	$(BROWSER_PYTHON) -m unittest discover --verbose --start-directory Tests/Programs/Dashboard
 
 # Builds the benchmarks and all other programs, and tests the load generator.
 test-tools: setup
@@ -282,11 +282,11 @@ test-tools: setup
 	HOLDFAST_PARTS=benchmarks $(SWIFT_TEST)
 
 test-sanitized: setup
-	Scripts/test-sanitized
-	Scripts/test-sanitized core
+	Tests/Long/sanitized
+	Tests/Long/sanitized core
 
 test-consumer: setup
-	@Scripts/test-consumer
+	@Tests/Long/consumer
 
 docs: $(if $(filter docs,$(MAKECMDGOALS)),$(steps_of_docs))
 
@@ -337,20 +337,20 @@ bench-endurance: setup
 	$(call programs,$(SWIFT_RELEASE))
 	$(SWIFT_RELEASE) --product HoldfastAgingAgent
 	@Clients/python/tests/install
-	HOLDFAST_PROGRAMS=.build/release $(WITH_PYTHON) Tests/Faults/age --endurance $(ROWS)
+	HOLDFAST_PROGRAMS=.build/release $(WITH_PYTHON) Tests/Programs/Faults/age --endurance $(ROWS)
 
 # Writes screenshots of the dashboard to run/screenshots and docs/images.
 screenshots: build
-	HOLDFAST_PROGRAMS=.build/release $(BROWSER_PYTHON) Tests/Controller/Dashboard/screenshots.py
+	HOLDFAST_PROGRAMS=.build/release $(BROWSER_PYTHON) Tests/Programs/Dashboard/screenshots.py
 
 # Measures claims while hostile clients put the highest possible load on the API. ATTACKS= selects their kinds.
 bench-api: build
-	Tests/Faults/hostile-clients --seconds $(DURATION) $(ATTACKS)
+	Benchmarks/Scripts/hostile-clients --seconds $(DURATION) $(ATTACKS)
 
 # Fuzzes each parser of external input for DURATION seconds. PARSERS= selects some of them.
 fuzz: setup
 	swift build $(SWIFT_BUILD_SYSTEM) --scratch-path .build-fuzz --product holdfast-fuzz -Xswiftc -sanitize=fuzzer -Xswiftc -DFUZZING
-	Tests/Tools/Fuzzing/run $(DURATION) $(PARSERS)
+	Tests/Long/fuzz $(DURATION) $(PARSERS)
 
 endif
 

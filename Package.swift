@@ -78,11 +78,11 @@ func executable(_ name: String, in path: String? = nil, _ uses: Dependencies) ->
     .executableTarget(name: name, dependencies: uses, path: path, swiftSettings: settings)
 }
 
-func tests(_ name: String, in folder: String, _ uses: Dependencies) -> Target {
+func tests(_ name: String, in folder: String = "Unit", _ uses: Dependencies) -> Target {
     .testTarget(
         name: name,
         dependencies: ["HoldfastTestSupport"] + uses,
-        path: "Tests/\(folder)",
+        path: "Tests/\(folder)/\(name)",
         swiftSettings: settings
     )
 }
@@ -219,58 +219,49 @@ let package = Package(
 // MARK: Tests
 
 let engineTests: Dependencies = ["DependencyEngineTesting", "DependencyEngineTools", metricsTestKit]
+let executables = "Tests/Support/Executables"
 
 package.targets += [
     // Tests that only compute
-    tests("CoreTests", in: "Core", ["HoldfastSimulator"]).excluding("FlowControlTests/Scenarios", "LongTests"),
-    tests("LongTests", in: "Core/LongTests", ["CoreTests"]),
-    tests("LogStoreTests", in: "Controller/LogStoreTests", ["HoldfastController"]),
-    tests("ToolTests", in: "Tools", ["HoldfastFuzzTargets", "HoldfastSimulator"]).excluding("Fuzzing"),
+    tests("CoreTests", ["HoldfastSimulator"]).excluding("FlowControlTests/Scenarios"),
+    tests("LongTests", ["CoreTests"]),
+    tests("LogStoreTests", ["HoldfastController"]),
+    tests("SimulatorTests", ["HoldfastSimulator"]),
+    tests("FuzzingTests", ["HoldfastFuzzTargets"]).excluding("Corpus"),
 
     // Tests of modules, which need threads and sockets. The guides' code is separate, because it uses everyday names.
-    tests("DependencyEngineTests", in: "Engine/DependencyEngineTests", engineTests + ["HoldfastEngineProcess"]),
-    tests("DocumentationTests", in: "Engine/DocumentationTests", engineTests),
-    tests("SupervisionTests", in: "Supervision", ["DependencyEngineTesting", "EngineAgent"]).excluding("hello", "shop"),
-    tests("ControllerTests", in: "Controller", ["EnginePlugins", "HoldfastPeerTesting", nioEmbedded]).excluding(
-        "Dashboard",
-        "LogStoreTests",
-        "PeerTesting"
-    ),
-    tests(
-        "ManifoldTests",
-        in: "Manifolds",
-        ["DependencyEngineTesting", "HoldfastMetricsClient", "HoldfastPeerTesting", "holdfastd"]
-    ),
-    tests("ClientTests", in: "Client", engineTests + ["HoldfastController", "HoldfastLeadership"]),
-    tests("SampleTests", in: "Samples/SampleTests", ["holdfastd"]),
-    tests(
-        "SupportTests",
-        in: "Support",
-        ["HoldfastController", "HoldfastMetricsClient", "HoldfastSystemd", nioEmbedded]
-    ).excluding("CTestWidth", "MetricsClient", "SystemdProcess", "TestSupport"),
+    tests("DependencyEngineTests", engineTests + ["HoldfastEngineProcess"]),
+    tests("DocumentationTests", engineTests),
+    tests("SupervisionTests", ["DependencyEngineTesting", "EngineAgent"]),
+    tests("ControllerTests", ["EnginePlugins", "HoldfastPeerTesting", nioEmbedded]),
+    tests("ManifoldTests", ["DependencyEngineTesting", "HoldfastMetricsClient", "HoldfastPeerTesting", "holdfastd"]),
+    tests("ClientTests", engineTests + ["HoldfastController", "HoldfastLeadership"]),
+    tests("RPCTests", ["HoldfastController", "HoldfastMetricsClient", nioEmbedded]),
+    tests("UtilitiesTests", ["HoldfastSystemd"]),
+    tests("SampleTests", in: "Samples", ["holdfastd"]),
 
     // Tests with real programs. They need only our programs, or also other programs, systemd, or Debian's tools.
-    tests("Harness", in: "Programs/Harness", ["HoldfastMetricsClient", "holdfastd"]),
-    tests("ClusterTests", in: "Programs/ClusterTests", ["Harness", "HoldfastBusyHolder", "holdfast-hello"]),
-    tests("ProcessTests", in: "Programs/ProcessTests", ["Harness"]),
-    tests("SystemdTests", in: "Programs/SystemdTests", ["Harness"]),
-    tests("DebianTests", in: "Programs/DebianTests", ["Harness"]),
+    tests("Harness", in: "Programs", ["HoldfastMetricsClient", "holdfastd"]),
+    tests("ClusterTests", in: "Programs", ["Harness", "HoldfastBusyHolder", "holdfast-hello"]),
+    tests("ProcessTests", in: "Programs", ["Harness"]),
+    tests("SystemdTests", in: "Programs", ["Harness"]),
+    tests("DebianTests", in: "Programs", ["Harness"]),
 
     // Libraries and programs for the tests
     .target(name: "HoldfastCTestWidth", path: "Tests/Support/CTestWidth"),
     library("HoldfastTestSupport", in: "Tests/Support/TestSupport", ["HoldfastCTestWidth"]),
     library("HoldfastMetricsClient", in: "Tests/Support/MetricsClient", ["HoldfastRPC"]),
-    library("HoldfastPeerTesting", in: "Tests/Controller/PeerTesting", ["HoldfastController"]),
-    library("HoldfastFuzzTargets", in: "Tests/Tools/Fuzzing/FuzzTargets", ["HoldfastManifolds", nioEmbedded]),
-    library("HoldfastSimulator", in: "Tests/Simulator/Simulator", ["HoldfastHolding", "HoldfastLeases"]),
-    executable("holdfast-simulate", in: "Tests/Simulator/simulate", ["HoldfastSimulator", argumentParser]),
-    executable("holdfast-fuzz", in: "Tests/Tools/Fuzzing/fuzz", ["HoldfastFuzzTargets"]),
-    executable("holdfast-shop", in: "Tests/Supervision/shop", ["EngineAgent"]),
-    executable("HoldfastEngineProcess", in: "Tests/Engine/EngineProcess", ["DependencyEngine"]),
-    executable("HoldfastBusyHolder", in: "Tests/Faults/BusyHolder", ["HoldfastLeadership"]),
-    executable("HoldfastAgingAgent", in: "Tests/Faults/AgingAgent", ["EngineAgent", "HoldfastLeadership"]),
-    executable("HoldfastSystemdProcess", in: "Tests/Support/SystemdProcess", ["HoldfastSystemd"]),
-    userProgram("holdfast-hello", in: "Tests/Supervision/hello", ["EngineAgent"]),
+    library("HoldfastPeerTesting", in: "Tests/Support/PeerTesting", ["HoldfastController"]),
+    library("HoldfastFuzzTargets", in: "Tests/Support/FuzzTargets", ["HoldfastManifolds", nioEmbedded]),
+    library("HoldfastSimulator", in: "Tests/Support/Simulator", ["HoldfastHolding", "HoldfastLeases"]),
+    executable("holdfast-simulate", in: "\(executables)/simulate", ["HoldfastSimulator", argumentParser]),
+    executable("holdfast-fuzz", in: "\(executables)/fuzz", ["HoldfastFuzzTargets"]),
+    executable("holdfast-shop", in: "\(executables)/shop", ["EngineAgent"]),
+    executable("HoldfastEngineProcess", in: "\(executables)/EngineProcess", ["DependencyEngine"]),
+    executable("HoldfastBusyHolder", in: "\(executables)/BusyHolder", ["HoldfastLeadership"]),
+    executable("HoldfastAgingAgent", in: "\(executables)/AgingAgent", ["EngineAgent", "HoldfastLeadership"]),
+    executable("HoldfastSystemdProcess", in: "\(executables)/SystemdProcess", ["HoldfastSystemd"]),
+    userProgram("holdfast-hello", in: "\(executables)/hello", ["EngineAgent"]),
 ]
 
 // MARK: Optional parts
@@ -310,7 +301,7 @@ if parts.contains("benchmarks") {
         ),
         executable("holdfast-benchmarks", in: "Benchmarks", ["HoldfastMetricsClient"] + programs)
             .excluding("leaseclaimer", "LoadReport", "Peers", "Scripts", "juju-experiments.md", "juju-experiments.svg"),
-        tests("LoadTests", in: "Load", ["leaseclaimer"]),
+        tests("LoadTests", ["leaseclaimer"]),
     ]
 }
 

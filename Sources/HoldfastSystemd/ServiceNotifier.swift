@@ -19,7 +19,7 @@ import Synchronization
 /// - `JournalQuery`: reads and follows the journal.
 ///
 /// To build the product, install `libsystemd-dev`. Your package can depend on Holdfast with `traits: []`.
-/// `Tests/Support/SystemdProcess/main.swift` is a small program that uses the whole product.
+/// `Tests/Support/Executables/SystemdProcess/main.swift` is a small program that uses the whole product.
 ///
 /// `SystemdLibraryTests` checks the behaviour of systemd that these types describe. `make test ONLY=debian` runs these
 /// tests with systemd 252, 254, 257 and that of Debian unstable.

@@ -2,7 +2,7 @@ public import ServiceLifecycle
 
 // The overloads in this file improve the compiler's messages for common mistakes. They are unavailable, so correct code
 // never uses them. But if a call has an error, the compiler also tries them. If one of them fits the call, the compiler
-// shows its message. Tests/Engine/CompilerMessages contains an example of each mistake.
+// shows its message. Tests/Interface/CompilerMessages contains an example of each mistake.
 
 @available(*, unavailable)
 extension Manifold {

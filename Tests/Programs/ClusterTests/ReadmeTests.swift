@@ -41,7 +41,7 @@ import Testing
 
     @Test("the first agent of the README greets, and stops normally")
     func firstAgent() async throws {
-        #expect(try Project.text("README.md").contains(Project.text("Tests/Supervision/hello/Hello.swift")))
+        #expect(try Project.text("README.md").contains(Project.text("Tests/Support/Executables/hello/Hello.swift")))
         try await Shell.with { shell in
             try await shell.expect(
                 """

@@ -2,14 +2,7 @@ import Foundation
 import HoldfastTestSupport
 import Testing
 
-/// The files of the source tree.
-enum Project {
-    static let root = URL(filePath: #filePath).appending(path: "../../../..").standardized
-
-    static func text(_ file: String) throws -> String {
-        try String(contentsOf: self.root.appending(path: file), encoding: .utf8)
-    }
-
+extension Project {
     /// Returns the first code block after a heading in `docs/`.
     static func codeBlock(_ heading: String, in page: String) throws -> String {
         let lines = try self.text("docs/\(page).md").components(separatedBy: "\n")
@@ -98,7 +91,7 @@ enum Container {
             encoding: .utf8
         )
         chmod("\(directory.path)/steps", 0o755)
-        let process = try self.start("Tests/Programs/with-systemd", directory.path)
+        let process = try self.start("Tests/Support/with-systemd", directory.path)
         defer { if process.isRunning { kill(process.processIdentifier, SIGKILL) } }
         let status = await self.status(of: process)
         let output = String(decoding: try Data(contentsOf: directory.appending(path: "output")), as: UTF8.self)

@@ -1,4 +1,5 @@
 import Foundation
+import HoldfastTestSupport
 import Testing
 
 /// Keeps the logs of a test's processes in `.build-logs`, under the name of the test. `make test` deletes them if the

@@ -42,7 +42,7 @@ import Testing
             try shell.start("(\(supervisor)) & echo $! >supervisor; wait $!; echo $? >status")
             let process = try await shell.process("supervisor")
             let main = try await shell.process("main")
-            let tracer = try shell.start("exec python3 -B \(Self.faults)/unkillable.py \(main)")
+            let tracer = try shell.start("exec python3 -B \(Self.unkillable) \(main)")
             try await shell.waitForOutput("is traced")
             kill(process, SIGTERM)
             try await shell.waitForOutput("(\(main)) cannot be killed, so the lease is not released")
@@ -67,7 +67,7 @@ import Testing
     func survivorAfterRevoke(supervisor: String, message: String) async throws {
         try await Shell.with { shell throws in
             let process = try shell.start(supervisor)
-            try shell.start("exec python3 -B \(Self.faults)/unkillable.py \(try await shell.process("main"))")
+            try shell.start("exec python3 -B \(Self.unkillable) \(try await shell.process("main"))")
             try await shell.waitForOutput("is traced")
             kill(process.processIdentifier, SIGTERM)
             try await shell.waitForOutput("the lease is not released")
@@ -89,7 +89,7 @@ import Testing
                 container=$!
                 await '[ -s main ]'
                 first=$(pgrep --parent $container)
-                python3 -B \(Self.faults)/unkillable.py $(pgrep --oldest --ns $first --nslist pid --exact work) >traced &
+                python3 -B \(Self.unkillable) $(pgrep --oldest --ns $first --nslist pid --exact work) >traced &
                 trap "kill $! $container" EXIT
                 await '[ -s traced ]'
                 kill $first
@@ -124,7 +124,7 @@ import Testing
     @Test("a guard counts the time in which the machine was suspended", arguments: Self.supervisors)
     func suspension(supervisor: String) async throws {
         try await Shell.with { shell throws in
-            try await shell.expect("\(Self.compiler) -shared -fPIC -o clock.so \(Self.faults)/suspension.c")
+            try await shell.expect("\(Self.compiler) -shared -fPIC -o clock.so \(Self.suspension)")
             let process = try shell.start(
                 "VIA=\"env LD_PRELOAD=$PWD/clock.so SUSPENDED=$PWD/suspended\"\n\(supervisor)"
             )
@@ -178,7 +178,8 @@ import Testing
         }
     }
 
-    private static let faults = URL(filePath: #filePath + "/../../../Faults").standardized.path
+    private static let unkillable = "\(Project.root.path)/Tests/Support/Python/unkillable.py"
+    private static let suspension = "\(Project.root.path)/Tests/Support/Preload/suspension.c"
     /// The C compiler that comes with Swift.
     private static let compiler = "PATH='\(ProcessInfo.processInfo.environment["PATH"] ?? "")' clang"
 }

@@ -8,7 +8,7 @@ import Testing
 @Suite(.slow) struct OldHostTests {
     /// Stops the controller after it has granted a lease, and runs a script that can `start` and `stop` it again.
     private func expect(_ script: String) async throws {
-        let library = URL(filePath: #filePath).appending(path: "../../../Faults/old_disk.c").standardized.path
+        let library = "\(Project.root.path)/Tests/Support/Preload/old_disk.c"
         try await Shell.with { shell in
             try await shell.expect("holdfast lease claim db --holder a --for 1h")
             try await shell.cluster.kill9(1)

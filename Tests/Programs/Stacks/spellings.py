@@ -6,7 +6,7 @@ signal exactly once, and finish a request of one second. With --busy, the server
 import contextlib, dataclasses, json, os, pathlib, pty, shlex, shutil, signal, subprocess, sys, tempfile
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
-sys.path.append(str(ROOT / "Tests/Faults"))
+sys.path.append(str(ROOT / "Tests/Support/Python"))
 from local_cluster import Cluster, in_background, wait_for
 
 ALL = ["SIGTERM", "SIGINT", "SIGQUIT"]

@@ -1,0 +1,24 @@
+import FoundationEssentials
+import HoldfastTestSupport
+import Testing
+
+@testable import EngineAgent
+
+@Test("the controller's unit has the text of all agents")
+func controllerUnit() throws {
+    let unit = ServiceUnit(
+        heading: [
+            "Description=Holdfast controller %i",
+            "Documentation=man:holdfastd(8) file:/usr/share/doc/holdfast/docs/cluster/operations.md",
+            "# Without its file system, the controller would join the others as if it had lost its disk.",
+            "RequiresMountsFor=/var/lib/holdfast/%i/data",
+        ],
+        runCommand: "/usr/bin/holdfastd run --config /var/lib/holdfast/%i/holdfastd.json",
+        checkCommand: "/usr/bin/holdfastd check --config /var/lib/holdfast/%i/holdfastd.json",
+        settings: [
+            "User=holdfast", "# A core dump contains the private key, and delays the restart.", "LimitCORE=0",
+            "StateDirectory=holdfast/%i",
+        ]
+    )
+    #expect(try Project.text("Packaging/systemd/holdfastd@.service") == unit.text)
+}
