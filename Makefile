@@ -262,10 +262,10 @@ test-python: build-tests
 	@Clients/python/tests/install
 	cd Clients/python && ls tests/test_*.py | $(WITH_PYTHON) xargs -n 1 -P 3 pytest -q -rfEs -p no:cacheprovider
 
-# A part of the table of `make faults`. Three columns always run, and the commit chooses the others.
+# A part of the table of `make faults`.
 test-holders: build-tests
 	@Clients/python/tests/install
-	HOLDFAST_PROGRAMS=.build/debug $(WITH_PYTHON) Tests/Programs/Faults/holders --sample 3 --jobs 1
+	HOLDFAST_PROGRAMS=.build/debug $(WITH_PYTHON) Tests/Programs/Faults/holders --columns kill crash lost-majority --jobs 1
 
 # Repeats each event that can recur without end, and checks that nothing grows. ROWS= selects rows, such as
 # controller/,log-pipe.

@@ -180,7 +180,7 @@ import Testing
 
     @Test("a team gets the same responses alone and next to a team with the same names and ids")
     func independence() async throws {
-        let seed = UInt64.random(in: 0..<1_000_000)
+        let seed = firstSeed
         var transcripts: [[String]] = []
         for hasNeighbour in [false, true] {
             let cluster = try TestCluster(size: 1, start: false)

@@ -1,4 +1,4 @@
-"""Checks that programs get the same values from generated files of variables as python-dotenv reads: env_files.py AGENT [SEED]"""
+"""Checks that programs get the same values from generated files of variables as python-dotenv reads: env_files.py AGENT"""
 import json, os, pathlib, random, subprocess, sys, tempfile
 
 import dotenv, dotenv.parser
@@ -6,7 +6,7 @@ import dotenv, dotenv.parser
 NAMES = ["V_A", "V_B", "V_long.name-1", "V_é"]
 PIECES = ["a", "Corner Shop", " ", "\t", "#", " #", "$", "$V_A", "${V_A}", "${V_B:-d e}", "${V_OWN}", "${V_NONE}", "${", "}", ":", "=", "&", "\\", "\\\\",
           "\\n", "\\'", '\\"', "'", '"', "`id`", "é", "e\u0301", "\u00a0", "😀"]
-chance = random.Random(int(sys.argv[2]) if sys.argv[2:] else 1)
+chance = random.Random(int(os.environ.get("HOLDFAST_SEED", 1)))
 agent = os.path.abspath(sys.argv[1])
 os.environ["V_OWN"] = "the agent's"
 

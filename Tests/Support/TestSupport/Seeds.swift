@@ -1,25 +1,30 @@
 import FoundationEssentials
+import Testing
 
-/// Calls `body` with one seed after another, for a part of `ENGINE_PROPERTY_SECONDS`, or of 20 s.
-/// For example, a `share` of 0.4 is 40 % of the time. If `ENGINE_SEED` is set, uses only that seed.
+/// The seed with which each random test begins. It is 1, unless `HOLDFAST_SEED` names another one.
+package let firstSeed: UInt64 = {
+    let text: String = ProcessInfo.processInfo.environment["HOLDFAST_SEED"] ?? "1"
+    guard let seed = UInt64(text) else { fatalError("HOLDFAST_SEED must be a whole number, but is '\(text)'") }
+    return seed
+}()
+
+/// Returns `count` consecutive seeds, beginning with `firstSeed`.
+package func seeds(count: Int) -> [UInt64] { (0..<UInt64(count)).map { firstSeed &+ $0 } }
+
+/// Calls `body` with `count` consecutive seeds, and then with those that have failed in the past.
 package func eachSeed(
-    _ name: String,
-    share: Double,
+    count: Int,
+    onceFailed: [UInt64] = [],
     _ body: (UInt64) async throws -> Void
 ) async throws {
-    let environment = ProcessInfo.processInfo.environment
-    if let text = environment["ENGINE_SEED"], let seed = UInt64(text) { return try await body(seed) }
-    let seconds = environment["ENGINE_PROPERTY_SECONDS"].flatMap { Double($0) } ?? 20
-    let fresh = UInt64.random(in: 1_000_000 ... .max / 2)
-    let clock = ContinuousClock()
-    let start = clock.now
-    var count: UInt64 = 0
-    // Try at least 20 seeds, even on a slow machine.
-    while count < 20 || start.duration(to: clock.now) < .seconds(seconds * share) {
-        try await body(count % 2 == 0 ? count / 2 + 1 : fresh + count / 2)
-        count += 1
+    for seed in seeds(count: count) + onceFailed {
+        do {
+            try await body(seed)
+        } catch {
+            Issue.record(error, "repeat with HOLDFAST_SEED=\(seed)")
+            return
+        }
         // Let other tests use this thread.
         await Task.yield()
     }
-    print("engine property test: \(name): \(count) graphs, seeds from 1 and from \(fresh)")
 }

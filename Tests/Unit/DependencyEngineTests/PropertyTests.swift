@@ -3,10 +3,7 @@ import Testing
 
 @testable import DependencyEngine
 
-/// Tests with random graphs and simulated time. `RandomWorld` checks that workers stop in the right order. In total,
-/// the tests run for the number of seconds in the environment variable `ENGINE_PROPERTY_SECONDS`, or for 20 seconds if
-/// it is not set. Half of the seeds are the same in each run, and the others are random. If `ENGINE_SEED` is set, each
-/// test uses only this seed.
+/// Tests with random graphs and simulated time. `RandomWorld` checks that workers stop in the right order.
 @Suite(.serialized, .timeLimit(.minutes(60))) struct PropertyTests {
     private func sendRandomRequests(to world: inout RandomWorld, steps: Int) throws {
         world.send(.run)
@@ -18,7 +15,7 @@ import Testing
 
     @Test("with random failures, workers have all inputs, never overlap, stop once, and the engine ends")
     func chaos() async throws {
-        try await eachSeed("chaos", share: 0.2) { seed in
+        try await eachSeed(count: 1_000) { seed in
             var world = try RandomWorld(seed: seed, allowsFatalErrors: true)
             try self.sendRandomRequests(to: &world, steps: Int.random(in: 1...40, using: &world.random))
             if world.outcome == nil { world.send(.shutdown(world.chance(0.8) ? .graceful : .cancelled)) }
@@ -48,7 +45,7 @@ import Testing
 
     @Test("after the last failure, all manifolds become ready and nothing restarts")
     func heals() async throws {
-        try await eachSeed("heals", share: 0.1) { seed in
+        try await eachSeed(count: 400) { seed in
             var world = try RandomWorld(seed: seed)
             try self.sendRandomRequests(to: &world, steps: 20)
             world.isHealed = true
@@ -74,7 +71,7 @@ import Testing
 
     @Test("without failures, each manifold starts once")
     func starts() async throws {
-        try await eachSeed("starts", share: 0.1) { seed in
+        try await eachSeed(count: 1_000) { seed in
             var world = try RandomWorld(seed: seed, failing: false)
             let isPlain = world.declared.allSatisfy { declaration in
                 declaration.neededGroups.isEmpty && !declaration.edges.contains { $0.kind == .optional }
@@ -90,7 +87,7 @@ import Testing
 
     @Test("after any reloads, the workers and their inputs are those of a fresh start, apart from parks")
     func reloads() async throws {
-        try await eachSeed("reloads", share: 0.2) { seed in
+        try await eachSeed(count: 400) { seed in
             var world = try RandomWorld(seed: seed, failing: false)
             world.send(.run)
             let parked = world.declared[0].name
@@ -122,7 +119,7 @@ import Testing
 
     @Test("tenants with several owners get only their own values, obey parks, and end as after a fresh start")
     func tenants() async throws {
-        try await eachSeed("tenants", share: 0.2) { seed in
+        try await eachSeed(count: 200) { seed in
             var tenants = try RandomTenants(seed: seed)
             for _ in 1...20 {
                 try tenants.changeSomething()

@@ -1,4 +1,5 @@
 import DependencyEngineTesting
+import HoldfastTestSupport
 import HoldfastUtilities
 import Testing
 
@@ -77,7 +78,7 @@ private struct RandomGraph {
 @Suite(.timeLimit(.minutes(5))) struct RandomShutdownTests {
     @Test("in random graphs, each worker ends before its providers stop, except for handles inside a cycle")
     func order() async throws {
-        for seed in Array(1...100) + (1...100).map({ _ in UInt64.random(in: .min ... .max) }) {
+        for seed in seeds(count: 200) {
             let graph = RandomGraph(seed: seed)
             var failed: Set<String> = []
             do {

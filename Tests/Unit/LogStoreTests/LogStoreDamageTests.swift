@@ -2,11 +2,12 @@ import FoundationEssentials
 import Glibc
 import HoldfastConsensus
 import HoldfastController
+import HoldfastTestSupport
 import HoldfastUtilities
 import Testing
 
 @Suite struct LogStoreDamageTests {
-    @Test("a changed byte is detected or has no effect", arguments: [UInt64.random(in: 0 ... .max)])
+    @Test("a changed byte is detected or has no effect", arguments: [firstSeed])
     func damagedBytes(seed: UInt64) throws {
         let log = try TemporaryLog()
         let store = try log.created()

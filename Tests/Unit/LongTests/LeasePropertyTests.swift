@@ -7,7 +7,7 @@ import Testing
 /// Applies random batches. Checks the results against the guarantees in `docs/leases/guarantees.md` and against a
 /// simple reference model. The argument of each test case is its seed.
 @Suite(.slow) struct LeasePropertyTests {
-    static let seeds = Array(1...8) as [UInt64]
+    static let seeds = HoldfastTestSupport.seeds(count: 8)
     static let batches = 1_500
 
     @Test("the state returns the same results as a simple model, also after restarts from a snapshot", arguments: seeds)

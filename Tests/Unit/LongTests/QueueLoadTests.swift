@@ -15,7 +15,7 @@ import Testing
         arguments: [0.95, 1.2, 2, 5, 10]
     )
     func claims(factor: Double) {
-        let seed = randomSeed("load \(factor)")
+        let seed = firstSeed
         var model = LeaderModel(seed: seed, leases: 20_000)
         model.criticalRate = 40
         model.claimRates = [100, 0]
@@ -55,7 +55,7 @@ import Testing
 
     @Test("guarantee 5: if extensions need 1.5 times the capacity, leases get longer, and no extension is rejected")
     func longerDurations() {
-        let seed = randomSeed("longer durations")
+        let seed = firstSeed
         var model = LeaderModel(seed: seed, batchSize: 64, leases: 9_600)
         let start = model.run(seconds: 40)
         print("durations \(model.durationPercents.sorted()) %, longest queue \(start.longestQueue)")
@@ -66,7 +66,7 @@ import Testing
 
     @Test("guarantee 5: if extensions need three times the capacity, the same leases are always kept")
     func shedding() {
-        let seed = randomSeed("shedding")
+        let seed = firstSeed
         var model = LeaderModel(seed: seed, batchSize: 64, leases: 19_200)
         model.criticalRate = 40
         let start = model.run(seconds: 60)
@@ -89,7 +89,7 @@ import Testing
         "guarantee 3: each queued extension that is rejected during an overload gets a reply, even while others arrive"
     )
     func answered() {
-        let seed = randomSeed("answers")
+        let seed = firstSeed
         var model = LeaderModel(seed: seed, batchSize: 64, leases: 19_200)
         model.criticalRate = 40
         var shed = 0
@@ -107,7 +107,7 @@ import Testing
 
     @Test("guarantee 5: one second after an overload of extensions, the queue accepts them again")
     func recovery() {
-        let seed = randomSeed("recovery")
+        let seed = firstSeed
         var model = LeaderModel(seed: seed, batchSize: 64, leases: 19_200)
         _ = model.run(seconds: 60)
         var buckets: [UInt8] = []
@@ -136,7 +136,7 @@ import Testing
 
     @Test("one minute after an overload, leases have the requested duration again", arguments: [5, 50, 500])
     func durationsAfterOverload(leases: Int) {
-        let seed = randomSeed("durations with \(leases) leases")
+        let seed = firstSeed
         var model = LeaderModel(seed: seed, batchSize: 64, leases: 19_200)
         _ = model.run(seconds: 60)
         #expect(model.queue.durationPercent == 200, "seed \(seed)")
@@ -147,7 +147,7 @@ import Testing
 
     @Test("if one account claims ten times the capacity, claims of another one wait at most twice as long as before")
     func fairness() {
-        let seed = randomSeed("fairness")
+        let seed = firstSeed
         var model = LeaderModel(seed: seed, leases: 20_000)
         model.claimRates = [0, 100]
         let alone = model.run(seconds: 10)

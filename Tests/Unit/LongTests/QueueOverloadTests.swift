@@ -54,7 +54,7 @@ import Testing
         ]
     )
     func recovery(load: Load) {
-        let seed = randomSeed("recovery from \(load.testDescription)")
+        let seed = firstSeed
         var model = load.model(seed: seed)
         let before = model.run(seconds: 4, rate: 0.3 * ClusterModel.capacity)
         #expect(self.rejected(before) == 0, "seed \(seed)")
@@ -84,7 +84,7 @@ import Testing
 
     @Test("guarantee 5: under constant overload, extensions of the same leases are rejected, and the capacity is used")
     func constantOverload() {
-        let seed = randomSeed("constant overload")
+        let seed = firstSeed
         var model = Load(claimShare: 0.7, criticalShare: 0.01, leases: 60_000, extensionsFit: false).model(seed: seed)
         _ = model.run(seconds: 15, rate: 10 * ClusterModel.capacity)
         let overload = model.run(seconds: 15, rate: 10 * ClusterModel.capacity)

@@ -43,7 +43,7 @@ import Testing
 
     @Test(
         "replicas with and without snapshots agree, and count the predicted bytes",
-        arguments: 1...10 as ClosedRange<UInt64>
+        arguments: seeds(count: 10)
     )
     func random(seed: UInt64) throws {
         var (random, scene, restored) = (Seeded(seed), Scene(), Scene())

@@ -1,4 +1,5 @@
 import HoldfastSimulator
+import HoldfastTestSupport
 import Testing
 
 /// Short simulations. `make test ONLY=simulate` runs many longer ones with a release build.
@@ -15,7 +16,24 @@ import Testing
 
     @Test("the guarantees hold for the client library")
     func programs() {
-        let options = SimulationOptions(seed: 1, controllers: 3, virtualSeconds: 30, runsPrograms: true)
+        let options = SimulationOptions(seed: firstSeed, controllers: 3, virtualSeconds: 30, runsPrograms: true)
+        #expect(Simulation.run(options).violation == nil)
+    }
+
+    @Test(
+        "the guarantees hold with each seed that has failed in the past",
+        arguments: [
+            // Another extension of the same lease covers the copy of an expired one.
+            SimulationOptions(seed: 6_191, virtualSeconds: 14),
+            // A program is frozen between its claim and the grant.
+            SimulationOptions(seed: 479_493_151, virtualSeconds: 60, runsPrograms: true),
+            // A program is cancelled after a short grant, while the cluster refuses to resolve.
+            SimulationOptions(seed: 3_582_272_001, virtualSeconds: 60, runsPrograms: true),
+            // The same happens to a program that has not seen the grant.
+            SimulationOptions(seed: 1_857_673_532, virtualSeconds: 60, runsPrograms: true),
+        ]
+    )
+    func onceFailed(options: SimulationOptions) {
         #expect(Simulation.run(options).violation == nil)
     }
 }

@@ -286,7 +286,7 @@ final class RandomTenures: Sendable {
     /// tenant also gets those of its later managers, and the second lease can depend on the first.
     private var hasLostLease: Bool { self.ledger.withLock { !$0.lost.isSubset(of: $0.released) } }
 
-    func violation(_ what: String) { Issue.record("\(what); repeat with ENGINE_SEED=\(self.seed)") }
+    func violation(_ what: String) { Issue.record("\(what); repeat with HOLDFAST_SEED=\(self.seed)") }
 
     // MARK: Chance
 

@@ -11,8 +11,8 @@ import Testing
     @Test("whoever makes whichever call, nothing outlives its tenure, and no loan sees a closed value")
     func randomTenures() async throws {
         let rotation = PublicCall.Rotation()
-        try await eachSeed("tenures", share: 0.3) { try await RandomTenures(seed: $0, rotation: rotation).run() }
-        if ProcessInfo.processInfo.environment["ENGINE_SEED"] == nil { #expect(rotation.incomplete.isEmpty) }
+        try await eachSeed(count: 100) { try await RandomTenures(seed: $0, rotation: rotation).run() }
+        #expect(rotation.incomplete.isEmpty)
     }
 
     @Test("the random test makes or exempts each public call of Engine, HeldLease and ReloadableGraph")

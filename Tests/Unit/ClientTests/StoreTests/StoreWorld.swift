@@ -192,8 +192,8 @@ struct StoreWorld {
 
     private mutating func hold(_ token: UInt64, until safeUntil: Duration, by index: Int) {
         if !exchange(&self.contenders[index].hasWorked, with: true) {
-            #expect(self.working.isEmpty, "two holders work at \(self.now); repeat with ENGINE_SEED=\(self.seed)")
-            #expect(token > self.starts.last?.token ?? 0, "a token falls; repeat with ENGINE_SEED=\(self.seed)")
+            #expect(self.working.isEmpty, "two holders work at \(self.now); repeat with HOLDFAST_SEED=\(self.seed)")
+            #expect(token > self.starts.last?.token ?? 0, "a token falls; repeat with HOLDFAST_SEED=\(self.seed)")
             self.starts.append((index, self.now, token))
         } else if !self.working.contains(index) {
             return

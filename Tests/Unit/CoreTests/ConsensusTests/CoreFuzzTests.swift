@@ -1,4 +1,5 @@
 import HoldfastConsensus
+import HoldfastTestSupport
 import HoldfastUtilities
 import Testing
 
@@ -8,8 +9,7 @@ import Testing
         arguments: [false, true]
     )
     func faultyNetwork(preVote: Bool) throws {
-        for _ in 0..<20 {
-            let seed = UInt64.random(in: 0 ... .max)
+        for seed in seeds(count: 20) {
             do {
                 try FaultyRun(seed: seed, preVote: preVote).run(steps: 3000)
             } catch {
@@ -20,7 +20,7 @@ import Testing
 
     @Test("random messages neither stop the core nor lower its commit index")
     func hostileMessages() throws {
-        let seed = UInt64.random(in: 0 ... .max)
+        let seed = firstSeed
         var random = SeededGenerator(seed: seed)
         for _ in 0..<200 {
             let node = try CoreTestNode { $0.preVote = Bool.random(using: &random) }

@@ -1,4 +1,5 @@
 import HoldfastConsensus
+import HoldfastTestSupport
 import HoldfastUtilities
 import Testing
 
@@ -193,7 +194,7 @@ import Testing
 
     @Test("randomly damaged bytes are rejected or decode to a message with the same encoding")
     func fuzz() throws {
-        let seed = UInt64.random(in: 0 ... .max)
+        let seed = firstSeed
         var random = SeededGenerator(seed: seed)
         let encoded = try MessageCodecTests.samples.map { try $0.encoded() }.filter { $0.count < 1000 }
         for _ in 0..<20_000 {

@@ -1,4 +1,5 @@
 import HoldfastLeases
+import HoldfastTestSupport
 import HoldfastUtilities
 import Testing
 
@@ -25,10 +26,9 @@ import Testing
 
     @Test(
         "guarantee 3: each accepted operation is proposed or rejected once, and never proposed after its deadline",
-        arguments: 0..<24
+        arguments: seeds(count: 24)
     )
-    func exactlyOnce(run: Int) throws {
-        let seed = run < 12 ? UInt64(run) : randomSeed("run \(run)")
+    func exactlyOnce(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         var limits = OperationLimits()
         (limits.critical, limits.extensions, limits.claims, limits.reads) = (30, 300, 100, 20)

@@ -44,10 +44,3 @@ extension OperationQueue<TestOperation> {
 extension SeededGenerator {
     mutating func chance(_ percent: Int) -> Bool { Int.random(in: 0..<100, using: &self) < percent }
 }
-
-/// A new seed, printed so that a failed run can be repeated.
-func randomSeed(_ test: String) -> UInt64 {
-    let seed = UInt64.random(in: 0...UInt64.max)
-    print("seed of \(test): \(seed)")
-    return seed
-}

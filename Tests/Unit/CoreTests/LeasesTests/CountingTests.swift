@@ -1,4 +1,5 @@
 import HoldfastLeases
+import HoldfastTestSupport
 import HoldfastUtilities
 import Testing
 
@@ -36,7 +37,7 @@ import Testing
 
     @Test("the counts by namespace match the leases after random operations")
     func random() throws {
-        let seed = UInt64.random(in: 0..<1_000_000)
+        let seed = firstSeed
         var random = Seeded(seed)
         var scene = Scene()
         var clock: UInt64 = 0

@@ -296,6 +296,6 @@ struct RandomWorld {
     }
 
     func violation(_ what: String) {
-        Issue.record("\(what); repeat with ENGINE_SEED=\(self.seed)")
+        Issue.record("\(what); repeat with HOLDFAST_SEED=\(self.seed)")
     }
 }

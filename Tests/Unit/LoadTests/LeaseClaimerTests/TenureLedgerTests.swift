@@ -1,3 +1,4 @@
+import HoldfastTestSupport
 import HoldfastUtilities
 import NIOCore
 import Testing
@@ -99,7 +100,7 @@ struct TenureLedgerTests {
 
     @Test("in random histories, overlaps are found exactly if the tenures of two holders intersect")
     func random() {
-        let seed = UInt64.random(in: .min ... .max)
+        let seed = firstSeed
         var random = SeededGenerator(seed: seed)
         for _ in 0..<500 {
             var ledger = TenureLedger()

@@ -1,5 +1,6 @@
 import HoldfastController
 import HoldfastLeases
+import HoldfastTestSupport
 import HoldfastUtilities
 import Testing
 
@@ -19,7 +20,7 @@ import Testing
 
     @Test(
         "guarantee 5: under constant load and without clock ticks, global time advances and leases expire on time",
-        arguments: [UInt64.random(in: 0 ... .max)]
+        arguments: [firstSeed]
     )
     func noStarvation(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)

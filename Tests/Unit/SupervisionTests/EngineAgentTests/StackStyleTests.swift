@@ -140,7 +140,7 @@ import Testing
 
     @Test("a stack has the same programs in every style, and gets no warning")
     func styles() async throws {
-        try await eachSeed("styles of a stack", share: 0.1) { seed in
+        try await eachSeed(count: 300, onceFailed: [3_229_273_551_775_926_943]) { seed in
             var author = Author(random: SeededGenerator(seed: seed))
             let stack = author.stack()
             let text = author.write(stack)
