@@ -90,6 +90,17 @@ import Testing
         #expect(toEnd() == "x")
     }
 
+    @Test("exactly half of the old controllers are still called, because one of the others may not have been a voter")
+    func halfOfThePredecessors() throws {
+        var scene = Scene()
+        func toEnd() -> Int? { scene.state.restoration?.predecessorsToEnd(at: .zero) { _ in false }.count }
+        try self.restore(&scene, members: Self.members("a", "b", "c", "d"))
+        for host in ["a", "b"] { scene.apply(.changeRestoration(.predecessorEnded(peerAddress: "\(host):2"))) }
+        #expect(toEnd() == 2)
+        scene.apply(.changeRestoration(.predecessorEnded(peerAddress: "c:2")))
+        #expect(toEnd() == 0)
+    }
+
     @Test("a state keeps a limited number of old clusters and members")
     func limits() throws {
         var scene = Scene()
