@@ -1,7 +1,8 @@
 """Starts the clusters that the comparisons in Python use. The exit stack `cleanup` kills their processes."""
 import contextlib, os, socket, statistics, subprocess
 
-from local_cluster import Cluster, wait_for
+from local_cluster import Cluster
+from waiting import wait_for
 
 
 def start_holdfast(folder, cleanup):

@@ -6,7 +6,7 @@ As many measurements of 10 s come first, without any client.
 import contextlib, os, pathlib, signal, subprocess, sys, tempfile, time
 
 from clusters import print_figure, start_etcd, start_holdfast
-from local_cluster import wait_for
+from waiting import wait_for
 
 LEASES, SECONDS, IDLE_SECONDS = 100, 45, 10
 

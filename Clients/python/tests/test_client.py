@@ -6,7 +6,7 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from local_cluster import wait_for
+from waiting import wait_for
 
 import holdfast
 

@@ -9,7 +9,7 @@ import weakref
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from local_cluster import wait_for
+from waiting import wait_for
 
 import holdfast
 from holdfast import _nesting

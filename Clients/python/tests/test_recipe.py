@@ -10,7 +10,7 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from local_cluster import wait_for
+from waiting import wait_for
 
 RECIPES = (Path(__file__).parents[3] / "docs/leases/recipes.md").read_text()
 SCHEMA, SCHEDULER = (re.search(f"```{language}\n(.*?)```", RECIPES, re.DOTALL)[1] for language in ["sql", "python"])

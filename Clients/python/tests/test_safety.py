@@ -10,7 +10,7 @@ import threading
 import time
 
 import pytest
-from local_cluster import wait_for
+from waiting import wait_for
 
 import holdfast
 from holdfast._connection import Controllers

@@ -12,7 +12,7 @@ import textwrap
 from pathlib import Path
 
 import pytest
-from local_cluster import wait_for
+from waiting import wait_for
 
 import holdfast
 

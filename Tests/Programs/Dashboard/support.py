@@ -2,12 +2,12 @@
 import contextlib, json, os, pathlib, signal, ssl, subprocess, sys, tempfile, urllib.request
 
 from selenium import webdriver
-from selenium.common.exceptions import ElementClickInterceptedException, StaleElementReferenceException
+from selenium.common.exceptions import ElementClickInterceptedException, NoSuchElementException, StaleElementReferenceException
 from selenium.webdriver.chrome.service import Service
-from selenium.webdriver.support.wait import WebDriverWait
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "Support/Python"))
 import local_cluster
+from waiting import wait_for
 
 os.environ["PATH"] = os.path.abspath(os.environ.get("HOLDFAST_PROGRAMS", ".build/debug")) + os.pathsep + os.environ["PATH"]
 WAIT = int(os.environ.get("HOLDFAST_WAIT", 60))
@@ -15,11 +15,8 @@ WAIT = int(os.environ.get("HOLDFAST_WAIT", 60))
 
 def eventually(condition, description):
     """Returns the first true value of `condition`. Fails after `WAIT` seconds, with the text that `description` returns."""
-    errors_during_updates = [ElementClickInterceptedException, StaleElementReferenceException]
-    try:
-        return WebDriverWait(None, WAIT, 0.05, errors_during_updates).until(lambda _: condition())
-    except Exception as error:
-        raise AssertionError(description()) from error
+    errors_during_updates = (ElementClickInterceptedException, NoSuchElementException, StaleElementReferenceException)
+    return wait_for(description, condition, WAIT, ignoring=errors_during_updates)
 
 
 class Cluster(local_cluster.Cluster, contextlib.ExitStack):

@@ -4,8 +4,9 @@ All rows share one cluster. Each has the contenders `a` and `b`, which run on tw
 """
 import collections, contextlib, ctypes, dataclasses, json, os, pathlib, re, shutil, signal, ssl, struct, subprocess, time, urllib.request
 
-from faulty_cluster import IDS, OTHER_CLIENTS, Cluster, ask, leader, libc, now, wait_for
+from faulty_cluster import IDS, OTHER_CLIENTS, Cluster, ask, leader, libc, now
 from tenures import leases_with_two_holders
+from waiting import wait_for
 
 HOSTS, PLUGIN_CONTROLLERS = dict(zip("ab", OTHER_CLIENTS)), {"a": 1, "b": 2}
 HERE = pathlib.Path(__file__).resolve().parent

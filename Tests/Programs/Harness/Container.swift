@@ -25,18 +25,11 @@ enum Container {
         return await Self.status(of: process) == 0 ? file : nil
     }
 
-    static let assertions = #"""
-        set -Ex
-        # Repeats a command until it succeeds.
-        await() { local -; set +x; local end=$((SECONDS + 90)); until eval "$*"; do [ $SECONDS -lt $end ]; sleep 0.1; done; }
-        # Runs a command, and expects that it exits with the status $1, which can be a pattern.
-        fails() { local status=0; "${@:2}" || status=$?; [[ $status == $1 ]] || { echo "status $status instead of $1: ${*:2}" >&2; false; }; }
-        """#
+    /// The lines with which each script begins. They define `await` and `fails`.
+    static func assertions() throws -> String { try Project.text("Tests/Support/assertions.sh") + "set -Ex" }
 
     private static let functions = #"""
-        #!/bin/bash
         trap 'echo "FAILED: $BASH_COMMAND"; journalctl >/test/journal.log; journalctl -n 30 | cut -c -200; exit 1' ERR
-        \#(Self.assertions)
         # Prints a property of the unit $2, by default of the first controller.
         show() { systemctl show --value --property $1 ${2:-holdfastd@1}; }
         # Waits for a message that matches $1, in an entry with the fields in the other arguments.
@@ -85,12 +78,11 @@ enum Container {
         for name in programs {
             try FileManager.default.linkItem(at: program(name), to: directory.appending(path: name))
         }
-        try "\(self.functions)\n\(script)\necho DONE\n".write(
+        try "\(self.assertions())\n\(self.functions)\n\(script)\necho DONE\n".write(
             to: directory.appending(path: "steps"),
             atomically: true,
             encoding: .utf8
         )
-        chmod("\(directory.path)/steps", 0o755)
         let process = try self.start("Tests/Support/with-systemd", directory.path)
         defer { if process.isRunning { kill(process.processIdentifier, SIGKILL) } }
         let status = await self.status(of: process)

@@ -62,7 +62,7 @@ final class Shell {
     /// Runs a script, and expects that each of its commands succeeds. It can use `Container.assertions`.
     func expect(_ script: String, sourceLocation: SourceLocation = #_sourceLocation) async throws {
         let status = try await self.run(
-            "trap 'echo \"FAILED: $BASH_COMMAND\"; exit 1' ERR\n\(Container.assertions)\n\(script)"
+            "trap 'echo \"FAILED: $BASH_COMMAND\"; exit 1' ERR\n\(Container.assertions())\n\(script)"
         )
         #expect(status == 0, "\(self.text("output").suffix(4_000))", sourceLocation: sourceLocation)
     }

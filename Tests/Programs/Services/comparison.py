@@ -1,7 +1,8 @@
 """Runs small programs under each supervisor, and compares their signals and their readiness with those under systemd."""
 import concurrent.futures, dataclasses, json, pathlib, socket, sys
 
-from supervisors import SUPERVISORS, LeasedPlugin, LeaseRun, Worker, run, wait
+from supervisors import SUPERVISORS, LeasedPlugin, LeaseRun, Worker, run
+from waiting import wait_for
 
 
 @dataclasses.dataclass
@@ -57,23 +58,23 @@ def observe(row, supervisor):
     def text(file): return (folder / file).read_text() if (folder / file).exists() else ""
 
     program = supervisor(name, ["/usr/bin/python3", "/services/sample.py", str(folder), row.at_start, row.at_signal], row.options)
-    address = wait(f"{name} starts", lambda: text("socket"))
+    address = wait_for(f"{name} starts", lambda: text("socket"))
     assert (address != "none") == ("notify" in row.options), f"{name} has the socket {address}"
     if address != "none":
         # This process does not belong to the program. The later status shows that its message has been read.
         socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM).sendto(b"READY=1", address)
         (folder / "report").touch()
-        wait(f"{name} has a status", lambda: "loading" in program.status())
+        wait_for(f"{name} has a status", lambda: "loading" in program.status())
         assert not program.is_ready(), f"{name} is ready too early"
     else:
-        wait(f"{name} is ready without a message", program.is_ready)
+        wait_for(f"{name} is ready without a message", program.is_ready)
     (folder / "go").touch()
-    wait(f"{name} proceeds", (lambda: row.ends_with in text("events")) if row.ends_with else program.is_ready)
+    wait_for(f"{name} proceeds", (lambda: row.ends_with in text("events")) if row.ends_with else program.is_ready)
     # A stop request would be a second signal for a program that is still handling the watchdog's signal.
-    if row.ends_with == "child": wait(f"{name} ends", (folder / "ended").exists)
-    if row.ends_with == "exit" and issubclass(supervisor, Worker): wait(f"{name} fails", lambda: program.why().get("last-error"))
+    if row.ends_with == "child": wait_for(f"{name} ends", (folder / "ended").exists)
+    if row.ends_with == "exit" and issubclass(supervisor, Worker): wait_for(f"{name} fails", lambda: program.why().get("last-error"))
     result = "clean" if program.stop() else "failed"
-    wait(f"no process of {name} is left", lambda: not run("pgrep", "--full", f"{folder} "))
+    wait_for(f"no process of {name} is left", lambda: not run("pgrep", "--full", f"{folder} "))
     assert "free" in run("holdfast", "lease", "check", name), f"{name} has kept its lease"
     return ", ".join([*sorted(text("events").splitlines()), result])
 
@@ -88,9 +89,9 @@ def journal(supervisor):
     pathlib.Path("/run/lines").write_bytes(b"\n".join(LINES) + b"\n")
     program = supervisor(name, ["/bin/sh", "-c", "cat /run/lines; exec sleep 600"], {})
     def entries(): return [json.loads(line) for line in run("journalctl", "--all", "--output=json", "--identifier", name).splitlines()]
-    wait(f"{name} logs", lambda: any(entry["MESSAGE"] == "last" for entry in entries()))
+    wait_for(f"{name} logs", lambda: any(entry["MESSAGE"] == "last" for entry in entries()))
     if issubclass(supervisor, Worker):
-        process = wait(f"{name} sleeps", lambda: run("pgrep", "--full", "^sleep 600"))
+        process = wait_for(f"{name} sleeps", lambda: run("pgrep", "--full", "^sleep 600"))
         assert {entry["SYSLOG_PID"] for entry in entries()} == {process}
     program.stop()
     return [(entry["PRIORITY"], entry["SYSLOG_FACILITY"], entry["MESSAGE"]) for entry in entries()]

@@ -4,7 +4,8 @@ The daemon must become ready and serve. It is then stopped, during some work if 
 """
 import dataclasses, pathlib, shlex, subprocess, sys
 
-from supervisors import SUPERVISORS, wait
+from supervisors import SUPERVISORS
+from waiting import wait_for
 
 
 @dataclasses.dataclass
@@ -68,10 +69,10 @@ for supervisor in SUPERVISORS:
     subprocess.run("rm -rf /data; mkdir -m 777 /data", shell=True, check=True)
     assert succeeds(daemon.prepare)
     program = supervisor(name, daemon.command.split(), daemon.options)
-    wait(f"{name} is ready", program.is_ready)
-    if not daemon.options.get("notify"): wait(f"{name} serves", lambda: succeeds(daemon.serves))
+    wait_for(f"{name} is ready", program.is_ready)
+    if not daemon.options.get("notify"): wait_for(f"{name} serves", lambda: succeeds(daemon.serves))
     assert succeeds(daemon.serves), f"{name} is ready, but does not serve"
     work = shell(daemon.work)
-    wait(f"{name} works", lambda: succeeds(daemon.is_working))
+    wait_for(f"{name} works", lambda: succeeds(daemon.is_working))
     assert program.stop(), f"the stop of {name} counts as a failure"
     assert work.wait() == 0 and succeeds(daemon.stopped_cleanly), f"{name} has not stopped cleanly"

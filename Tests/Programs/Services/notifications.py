@@ -4,7 +4,8 @@ comparison.py has the messages that change a time limit or end the program.
 """
 import concurrent.futures, json, os, pathlib, sys
 
-from supervisors import SUPERVISORS, LeaseRun, Unit, Worker, run, wait
+from supervisors import SUPERVISORS, LeaseRun, Unit, Worker, run
+from waiting import wait_for
 
 # Evaluates each line of its pipe, and appends the result to a file.
 PROGRAM = """
@@ -68,7 +69,7 @@ class Program:
         def results() -> list[str]: return (self.folder / "results").read_text().split("\n")[:-1]
         count = len(results())
         os.write(self.commands, f"{code}\n".encode())
-        process, result = wait(f"{self.name} runs {code}", lambda: results()[count:])[0].split(" ", 1)
+        process, result = wait_for(f"{self.name} runs {code}", lambda: results()[count:])[0].split(" ", 1)
         assert process == results()[0].split()[0], f"{self.name} was restarted before {code}"
         return result
 
@@ -76,9 +77,9 @@ class Program:
         """Waits until the supervisor has handled all messages up to this status."""
         self.evaluate(f"notify('STATUS={status}')")
         if isinstance(self.service, Worker):
-            wait(f"{self.name} shows {status}", lambda: status in json.dumps(self.service.request("Report", {})))
+            wait_for(f"{self.name} shows {status}", lambda: status in json.dumps(self.service.request("Report", {})))
             return "active" if self.service.is_ready() else "activating"
-        wait(f"{self.name} shows {status}", lambda: self.service.status() == status)
+        wait_for(f"{self.name} shows {status}", lambda: self.service.status() == status)
         details = {"errno": self.service.show("StatusErrno"), "stored": self.service.show("NFileDescriptorStore")}
         return ", ".join([self.service.show("ActiveState"), *(f"{key} {value}" for key, value in details.items() if value != "0")])
 
@@ -98,7 +99,7 @@ def messages(supervisor: type) -> None:
         program.evaluate(code)
         seen = program.state(f"{program.name} after row {number}.")
         # The engine learns of the readiness shortly after the status.
-        if expected == "active" and seen == "activating": seen = wait(f"{program.name} is ready", program.service.is_ready) and "active"
+        if expected == "active" and seen == "activating": seen = wait_for(f"{program.name} is ready", program.service.is_ready) and "active"
         assert seen == expected, f"{program.name}, {code}: expected {expected}, but saw {seen}"
     program.stop()
 

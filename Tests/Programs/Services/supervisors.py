@@ -4,11 +4,10 @@ The options of a program are the keys of a program plugin.
 """
 import json, pathlib, shlex, socket, subprocess
 
-from local_cluster import wait_for
+from waiting import wait_for
 
 
 def run(*command): return subprocess.run(command, capture_output=True, errors="replace").stdout.strip()
-def wait(description, condition): return wait_for(description, condition, seconds=60, interval=0.2)
 
 
 class Unit:
@@ -64,10 +63,10 @@ class Worker:
 
     def stop(self):
         run("holdfast-agent", "stop", "--no-wait", self.name)
-        wait(f"{self.name} stops", lambda: self.why().get("state") == "stopped")
+        wait_for(f"{self.name} stops", lambda: self.why().get("state") == "stopped")
         def log(): return run("journalctl", "--output=cat", f"WORKER={self.name}")
         failures = [f"{self.name} failed", f"{self.name} did not stop cleanly"]
-        wait(f"the end of {self.name} is logged", lambda: any(text in log() for text in [f"{self.name} stopped", *failures]))
+        wait_for(f"the end of {self.name} is logged", lambda: any(text in log() for text in [f"{self.name} stopped", *failures]))
         return not any(text in log() for text in ["ended with status", *failures])
 
 

@@ -7,7 +7,8 @@ import contextlib, dataclasses, json, os, pathlib, pty, shlex, shutil, signal, s
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 sys.path.append(str(ROOT / "Tests/Support/Python"))
-from local_cluster import Cluster, in_background, wait_for
+from local_cluster import Cluster, in_background
+from waiting import wait_for
 
 ALL = ["SIGTERM", "SIGINT", "SIGQUIT"]
 # With the argument `worker`, the server has a shell of its own, which must get no signal.
@@ -94,7 +95,7 @@ def start(cleanup, command, folder, place, **variables):
 
 
 def text(file): return file.read_text() if file.exists() else ""
-def wait_for_server(folder): return wait_for(f"the server in {folder} starts", lambda: text(folder / "pid"), seconds=120)
+def wait_for_server(folder): return wait_for(f"the server in {folder} starts", lambda: text(folder / "pid"))
 
 
 def in_stack(cleanup, base, rows, stop, place):

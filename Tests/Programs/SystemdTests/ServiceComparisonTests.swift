@@ -13,7 +13,7 @@ struct ServiceComparisonTests {
             ["supervisors", "sample", "comparison", "notifications", "daemons"].map {
                 "Tests/Programs/Services/\($0).py"
             } + [
-                "Tests/Support/Python/local_cluster.py"
+                "Tests/Support/Python/waiting.py"
             ]
         try await Container.run(
             Project.text("Tests/Programs/Services/start-agent.sh")

@@ -5,15 +5,13 @@ Each controller has its own network namespace. One process forwards their packet
 import ctypes, fcntl, heapq, itertools, json, os, platform, select, socket, struct, subprocess, time
 
 import local_cluster
+from waiting import wait_for
 
 # The last byte of each host's address. This process runs on the host CLIENTS.
 IDS, CLIENTS, OTHER_CLIENTS = [1, 2, 3], 100, [101, 102]
 NEW_NETWORK, TUN_ATTACH, SECCOMP_RECEIVE, SECCOMP_SEND = 0x40000000, 0x400454CA, 0xC0502100, 0xC0182101
 SECCOMP, FSYNC, FDATASYNC = {"x86_64": (317, 74, 75), "aarch64": (277, 82, 83)}[platform.machine()]
 libc, now = ctypes.CDLL(None), time.monotonic
-
-
-def wait_for(description, condition): return local_cluster.wait_for(description, condition, seconds=30, interval=0.1)
 
 
 def has_tcp_data(packet):

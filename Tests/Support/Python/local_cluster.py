@@ -1,16 +1,9 @@
 """Three real controllers and faulty links to them, for scripts and tests in Python. `holdfastd` must be on the PATH."""
 import contextlib, json, pathlib, random, select, shutil, socket, subprocess, sys, threading, time
 
+from waiting import wait_for
+
 LOGS = pathlib.Path(__file__).resolve().parent.parent.parent.parent / ".build-logs"
-
-
-def wait_for(description, condition, seconds=40, interval=0.02):
-    end = time.monotonic() + seconds
-    while not (value := condition()):
-        if time.monotonic() > end:
-            raise AssertionError(f"timed out: {description}")
-        time.sleep(interval)
-    return value
 
 
 def in_background(function, *arguments):

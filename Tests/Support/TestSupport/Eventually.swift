@@ -25,13 +25,11 @@ package func eventually<Value>(
     line: Int = #line,
     _ result: () async throws -> Value?
 ) async throws -> Value {
-    let deadline = ContinuousClock.now + .seconds(180)
-    // Begin with short pauses, because most conditions become true within milliseconds.
-    var pause = Duration.microseconds(100)
-    while ContinuousClock.now < deadline {
+    let start: ContinuousClock.Instant = .now
+    while start.duration(to: .now) < .seconds(180) {
         if let value = try await result() { return value }
-        try await Task.sleep(for: pause)
-        pause = min(pause * 2, .milliseconds(50))
+        // Most conditions become true within milliseconds. Those that take longer often start a program for each check.
+        try await Task.sleep(for: min(max(start.duration(to: .now) / 4, .microseconds(100)), .seconds(1)))
     }
     let source = FileManager.default.contents(atPath: file).map { String(decoding: $0, as: UTF8.self) } ?? ""
     let lines = source.split(separator: "\n", omittingEmptySubsequences: false)
