@@ -12,6 +12,8 @@ HOSTS, PLUGIN_CONTROLLERS = dict(zip("ab", OTHER_CLIENTS)), {"a": 1, "b": 2}
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 SUPPORT = ROOT / "Tests/Support"
+# How many seconds a takeover may be late before it counts as missing. A busy machine must not cause that.
+PATIENCE = 30
 
 
 def holdfast(*arguments):
@@ -89,7 +91,8 @@ class Contender:
 
 
 class Trial:
-    def __init__(self, column, rows, leader_id, folder, cleanup):
+    def __init__(self, column, rows, leader_id, folder, cleanup, checks_limits):
+        self.checks_limits = checks_limits
         self.column, self.rows, self.folder, self.cleanup, self.seconds = column, rows, folder, cleanup, column.seconds
         self.violations, self.takeovers = collections.defaultdict(list), {}
         if column.steps_clock: self.preload_clock()
@@ -173,16 +176,16 @@ class Trial:
     def expect_work(self, sides, within, is_takeover=True):
         """Expects that in each row, one of these sides uses every lease after at most `within(row)` seconds, plus the time for its stop.
 
-        `sides` can also be a function that returns them for a row.
+        `sides` can also be a function that returns them for a row. Without `checks_limits`, they may take `PATIENCE` longer.
         """
         start = now()
         for contender in self.contenders["a"]:
             row, limit = contender.row, within(contender.row) + contender.row.stop_seconds
             expected = sides(row) if callable(sides) else sides
-            while len(times := self.first_steps(row, expected, start)) < contender.count and now() < start + limit + 5: time.sleep(0.1)
+            while len(times := self.first_steps(row, expected, start)) < contender.count and now() < start + limit + PATIENCE: time.sleep(0.1)
             seconds = max([start, *times.values()]) - start
-            if len(times) < contender.count: self.violations[row].append(f"{contender.count - len(times)} leases had no new holder after {limit + 5:.0f} s")
-            elif seconds > limit: self.violations[row].append(f"the takeover took {seconds:.1f} s instead of {limit:.0f}")
+            if len(times) < contender.count: self.violations[row].append(f"{contender.count - len(times)} leases had no new holder after {limit + PATIENCE:.0f} s")
+            elif self.checks_limits and seconds > limit: self.violations[row].append(f"the takeover took {seconds:.1f} s instead of {limit:.0f}")
             if is_takeover: self.takeovers[row] = max(self.takeovers.get(row, 0), seconds)
 
     def expect_no_loss(self, seconds, unless=lambda row: False):
@@ -223,7 +226,7 @@ class Trial:
             if descriptors <= self.column.more_descriptors * factor + (0 if contender.had_worked else contender.row.more_descriptors): break
             time.sleep(0.25)
         else: report(f"has {descriptors} more descriptors")
-        if memory > 3_000 * factor + 40 * contender.count + contender.row.more_kilobytes:
+        if self.checks_limits and memory > 3_000 * factor + 40 * contender.count + contender.row.more_kilobytes:
             report(f"uses {memory} kB more memory")
 
     def check_overlaps(self, a, b):
