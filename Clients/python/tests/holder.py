@@ -1,4 +1,4 @@
-"""A holder for Tests/Programs/Faults/lease-run-faults. It writes the same files as `lease run` and its command do there."""
+"""A holder for the script `lease-run-faults`. It writes the same files as `lease run` and its command do there."""
 
 import asyncio
 import fcntl

@@ -65,7 +65,7 @@ enum Container {
         defer { TestLogs().keepLogsAndRemove(directory.path) }
         let package = try #require(
             await self.package.value,
-            "cannot create the package: 'make test ONLY=processes' builds and installs what it needs"
+            "cannot create the package: 'make test ONLY=systemd' builds and installs what it needs"
         ).deletingPathExtension().path
         for suffix in [".deb", "-client.deb", "-agent.deb", "-sdk.deb"] {
             // Prefer hard links, because copying 300 MB of packages would delay the disk writes of other tests.

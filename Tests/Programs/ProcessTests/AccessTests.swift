@@ -214,7 +214,7 @@ import Testing
                     let areRunning = clients.allSatisfy(\.isRunning)
                     try #require(
                         areRunning,
-                        "run Tests/Programs/JujuClient/install first? \(shell.text("output"))"
+                        "run 'Scripts/setup juju' first? \(shell.text("output"))"
                     )
                     return versions.allSatisfy { shell.text($0) == name }
                 }

@@ -1,7 +1,7 @@
 import Glibc
 
-// The settings of a fault test, which come from environment variables. Tests/Programs/Faults/holder_programs.py describes these
-// variables, and the files through which the test controls this program.
+// The settings of a fault test, which come from environment variables. Tests/Programs/Faults/holder_programs.py
+// describes these variables, and the files through which the test controls this program.
 
 enum Scenario {
     static let seconds = Int(Self.variable("LEASE_SECONDS")) ?? 15

@@ -1,8 +1,8 @@
 import ControllerServices
 import DependencyEngine
 
-/// Keeps competing for a lease, and works while it holds it. The script `Tests/Programs/Faults/holders` compiles this file
-/// together with `Work.swift`.
+/// Keeps competing for a lease, and works while it holds it. The script `Tests/Programs/Faults/holders` compiles
+/// this file together with `Work.swift`.
 enum Plugin: EnginePlugin {
     static func graph(_ settings: Setting<NoSettings>) throws -> Graph {
         Manifold("busy", needs: .leases) { leases in
