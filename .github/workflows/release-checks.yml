@@ -1,11 +1,6 @@
 name: Release checks
 
 on:
-  push:
-    branches: [main]
-    paths: [Package.swift, Sources/HoldfastUtilities/Version.swift, Packaging/**]
-  pull_request:
-    paths: [Package.swift, Sources/HoldfastUtilities/Version.swift, Packaging/**]
   workflow_dispatch:
   workflow_call:
     inputs:

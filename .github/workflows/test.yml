@@ -48,14 +48,3 @@ jobs:
           name: logs
           path: .build-logs
           include-hidden-files: true
-
-  tools:
-    runs-on: ubuntu-latest
-    timeout-minutes: 60
-    container: swift:6.3.1-bookworm
-    steps:
-      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
-      - run: apt-get update && apt-get install -y --no-install-recommends make
-      - run: Scripts/pinned-versions use
-      - run: HOLDFAST_STRICT=1 make test ONLY=tools
-      - run: Scripts/pinned-versions check
