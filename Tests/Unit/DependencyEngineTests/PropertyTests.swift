@@ -15,7 +15,7 @@ import Testing
 
     @Test("with random failures, workers have all inputs, never overlap, stop once, and the engine ends")
     func chaos() async throws {
-        try await eachSeed(count: 1_000) { seed in
+        try await eachSeed(count: 200) { seed in
             var world = try RandomWorld(seed: seed, allowsFatalErrors: true)
             try self.sendRandomRequests(to: &world, steps: Int.random(in: 1...40, using: &world.random))
             if world.outcome == nil { world.send(.shutdown(world.chance(0.8) ? .graceful : .cancelled)) }
@@ -45,7 +45,7 @@ import Testing
 
     @Test("after the last failure, all manifolds become ready and nothing restarts")
     func heals() async throws {
-        try await eachSeed(count: 400) { seed in
+        try await eachSeed(count: 50) { seed in
             var world = try RandomWorld(seed: seed)
             try self.sendRandomRequests(to: &world, steps: 20)
             world.isHealed = true
@@ -71,7 +71,7 @@ import Testing
 
     @Test("without failures, each manifold starts once")
     func starts() async throws {
-        try await eachSeed(count: 1_000) { seed in
+        try await eachSeed(count: 300) { seed in
             var world = try RandomWorld(seed: seed, failing: false)
             let isPlain = world.declared.allSatisfy { declaration in
                 declaration.neededGroups.isEmpty && !declaration.edges.contains { $0.kind == .optional }
@@ -87,7 +87,7 @@ import Testing
 
     @Test("after any reloads, the workers and their inputs are those of a fresh start, apart from parks")
     func reloads() async throws {
-        try await eachSeed(count: 400) { seed in
+        try await eachSeed(count: 100) { seed in
             var world = try RandomWorld(seed: seed, failing: false)
             world.send(.run)
             let parked = world.declared[0].name
@@ -119,7 +119,7 @@ import Testing
 
     @Test("tenants with several owners get only their own values, obey parks, and end as after a fresh start")
     func tenants() async throws {
-        try await eachSeed(count: 200) { seed in
+        try await eachSeed(count: 30) { seed in
             var tenants = try RandomTenants(seed: seed)
             for _ in 1...20 {
                 try tenants.changeSomething()

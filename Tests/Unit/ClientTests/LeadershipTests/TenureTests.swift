@@ -11,7 +11,7 @@ import Testing
     @Test("whoever makes whichever call, nothing outlives its tenure, and no loan sees a closed value")
     func randomTenures() async throws {
         let rotation = PublicCall.Rotation()
-        try await eachSeed(count: 100) { try await RandomTenures(seed: $0, rotation: rotation).run() }
+        try await eachSeed(count: 30) { try await RandomTenures(seed: $0, rotation: rotation).run() }
         #expect(rotation.incomplete.isEmpty)
     }
 

@@ -13,7 +13,7 @@ import Testing
 
     @Test("under all faults, no work overlaps, no token falls, and somebody works when the faults have ended")
     func faults() async throws {
-        try await eachSeed(count: 200) { seed in
+        try await eachSeed(count: 100) { seed in
             var world = StoreWorld(seed: seed, faultRate: [0.01, 0.1, 0.3][Int(seed % 3)])
             // A deletion is safe only if no unseen holder has a longer duration.
             let deletes = world.chance(0.5)

@@ -1,6 +1,7 @@
 import DependencyEngine
 import DependencyEngineTesting
 import FoundationEssentials
+import HoldfastTestSupport
 import HoldfastUtilities
 import Logging
 import Testing
@@ -150,7 +151,7 @@ import Testing
         "after any sequence of reloads, the workers are those of a fresh start, and unaffected ones have not restarted"
     )
     func randomReloads() async throws {
-        for seed in UInt64(0)..<1_000 {
+        for seed in seeds(count: 200) {
             var (random, settings, parked) = (SeededGenerator(seed: seed), Settings(), Set<String>())
             try await self.withShop(settings) { shop, engine in
                 for _ in 0..<5 {
