@@ -29,7 +29,7 @@ BENCHMARKS := $(subst $() ,$(comma) ,$(BENCHMARKS))
 
 # The steps of `make test`. Those that are joined by + run side by side. The results of the strict steps depend on the
 # version of Swift, so users do not run them.
-STEPS = build logic modules cluster $(if $(filter 1,$(HOLDFAST_STRICT)),lint+locks+interface)
+STEPS = build logic$(if $(filter 1,$(HOLDFAST_STRICT)),+lint+locks+interface) modules cluster
 
 NEED_SETUP := run build plugin-sdk deb image release docs
 .PHONY: help setup clean-run test test-all test-release faults bench format $(NEED_SETUP)
@@ -47,7 +47,7 @@ clean-run:
 test:
 	@Scripts/steps $(or $(ONLY),$(STEPS))
 
-test-all: STEPS += files systemd processes python holders-short age-short
+test-all: STEPS += files+age-short+holders-short systemd processes+python
 test-all: test
 
 test-release:

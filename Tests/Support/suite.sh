@@ -7,18 +7,18 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 [[ ${HOLDFAST_SEED-1} =~ ^[0-9]+$ ]] || { echo "HOLDFAST_SEED must be a whole number, but is '$HOLDFAST_SEED'" >&2; exit 64; }
 [ -n "${HOLDFAST_IS_SET_UP:-}" ] || Scripts/setup "$suite"
 [ "${HOLDFAST_SETUP:-}" != print ] || exit 0
-export HOLDFAST_SLOW_TESTS=1 PYTHONDONTWRITEBYTECODE=1
+export HOLDFAST_SLOW_TESTS=1 HOLDFAST_SUITE=${suite##*/} PYTHONDONTWRITEBYTECODE=1
 
 # Builds all tests and programs, unless the step `build` of the same run has done that.
 build_tests() {
     [ -n "${HOLDFAST_IS_BUILT:-}" ] || Tests/Steps/build
 }
 
-# Runs the built tests, $1 at a time. The other arguments are options of `swift test`, such as --filter.
-# `swift test` itself would load the manifest again, and would lock out the steps that run beside it.
-swift_test() {
-    SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=$1 \
-        "$(realpath .build/make/debug)/holdfastPackageTests.xctest" --testing-library swift-testing "${@:2}"
+# Builds the Debian packages of the debug build once, for all tests with systemd.
+build_packages() {
+    export HOLDFAST_TEST_PACKAGE=$PWD/.build/make/debug/holdfast.deb
+    Scripts/build debug generate-manual
+    DPKG_DEB_COMPRESSOR_TYPE=none Packaging/deb .build/make/debug "$HOLDFAST_TEST_PACKAGE"
 }
 
 # Runs a command with the Python client, the tools for its tests, and the programs of the debug build.

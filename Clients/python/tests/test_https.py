@@ -102,6 +102,7 @@ def test_a_controller_asks_only_for_certificates_of_its_own_authority(cluster):
     assert "Acceptable client certificate CA names" in handshake
 
 
+@pytest.mark.openapi
 def test_schemathesis_finds_no_difference(cluster, tmp_path):
     command = f"""schemathesis run https://127.0.0.1:{cluster.ports[0]}/openapi.yaml --generation-deterministic
         --checks all --tls-verify {cluster.folder}/authority/ca.pem --max-examples 30

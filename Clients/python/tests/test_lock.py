@@ -61,6 +61,7 @@ def test_nested_blocks_can_use_each_slot_once(client, name):
             pass
 
 
+@pytest.mark.memory
 def test_nested_blocks_need_the_same_memory_at_each_depth(client, name):
     def bytes_for(numbers):
         gc.collect()

@@ -198,7 +198,7 @@ import Testing
         }
     }
 
-    @Test("python-libjuju claims leases through a change of leader and a restart")
+    @Test("python-libjuju claims leases through a change of leader and a restart", .onlyInSuite("juju"))
     func jujuClients() async throws {
         try await Shell.with(size: 3) { shell in
             let versions = ["2.9.49.1", "3.6.1.3"]

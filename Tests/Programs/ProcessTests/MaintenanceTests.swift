@@ -406,7 +406,7 @@ extension TestCluster {
 
     @Test(
         "controllers can go back until the last one is upgraded, and leases, a pin and an old token stay valid",
-        .enabled(if: Self.previous != nil, "run make test ONLY=upgrade")
+        .onlyInSuite("upgrade")
     )
     func upgrade() async throws {
         let previous = try #require(Self.previous)

@@ -9,6 +9,7 @@ import Testing
 @Suite(.slow, .serialized, .timeLimit(.minutes(10))) struct NetworkTests {
     @Test(
         "behind one address, status shows all controllers, and a frozen one ends no lease",
+        .onlyInSuite("network"),
         .enabled("needs root and namespaces") { await canCreateNamespaces() },
         arguments: ["HAProxy", "nginx", "DNS"]
     )

@@ -27,7 +27,7 @@ struct ServiceComparisonTests {
 
     @Test(
         "a real daemon becomes ready, and stops as cleanly as under systemd",
-        .enabled(if: ProcessInfo.processInfo.environment["HOLDFAST_DAEMONS"] != nil, "run 'make test ONLY=daemons'"),
+        .onlyInSuite("daemons"),
         arguments: ["postgresql", "mariadb", "nginx", "unbound", "mosquitto", "celery"]
     )
     func daemon(name: String) async throws { try await self.run("daemons.py \(name)") }

@@ -89,6 +89,7 @@ struct ServiceRecipeTests {
 
     @Test(
         "an address and its service return on a healthy host after each fault, and no two hosts ever have the address",
+        .onlyInSuite("network"),
         arguments: [
             ("192.0.2.100", "stop kill_run kill_guard partition failed_link deleted hung"),
             ("192.0.2.100", "freeze partition_and_freeze broken_preferred"),

@@ -9,4 +9,9 @@ extension Trait where Self == ConditionTrait {
             "is slow or needs other programs: use 'make test-all', or set HOLDFAST_SLOW_TESTS=1"
         )
     }
+
+    /// Runs a test only in the long suite with this name; see `Tests/Long`.
+    package static func onlyInSuite(_ name: String) -> Self {
+        .enabled(if: ProcessInfo.processInfo.environment["HOLDFAST_SUITE"] == name, "run 'make test ONLY=\(name)'")
+    }
 }
