@@ -33,9 +33,9 @@ import Testing
     @Test("waiting for a stop ends when the task is cancelled")
     func cancellation() async {
         let (signal, _) = StopSignal.standalone()
-        for _ in 0..<200 {
+        for round in 0..<200 {
             let waiting = Task { await signal.wait() }
-            if Bool.random() { await Task.yield() }
+            if round.isMultiple(of: 2) { await Task.yield() }
             waiting.cancel()
             await waiting.value
         }

@@ -63,9 +63,9 @@ import Testing
     @Test("a sleep ends with an error when its task is cancelled")
     func cancelled() async {
         let clock = self.clock
-        for _ in 1...200 {
+        for round in 1...200 {
             let sleeping = Task { try await clock.sleep(for: .seconds(3600)) }
-            if Bool.random() { await Task.yield() }
+            if round.isMultiple(of: 2) { await Task.yield() }
             sleeping.cancel()
             await #expect(throws: CancellationError.self) { try await sleeping.value }
         }

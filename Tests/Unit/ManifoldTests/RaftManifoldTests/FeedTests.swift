@@ -78,13 +78,13 @@ import Testing
             isServing: false
         )
         let feed = StatusFeed(status)
-        // Publish from a separate thread, as Raft does. The pauses have random lengths, so that the watchers are
+        // Publish from a separate thread, as Raft does. The pauses have varying lengths, so that the watchers are
         // cancelled at many different moments.
         let changer = Thread {
             while !Thread.current.isCancelled {
                 status.term += 1
                 feed.publish(status)
-                let pause = ContinuousClock.now + .microseconds(.random(in: 0...200))
+                let pause = ContinuousClock.now + .microseconds(status.term * 37 % 200)
                 while ContinuousClock.now < pause { sched_yield() }
             }
         }
