@@ -11,7 +11,7 @@ export HOLDFAST_SLOW_TESTS=1 HOLDFAST_SUITE=${suite##*/} PYTHONDONTWRITEBYTECODE
 
 # Builds all tests and programs, unless the step `build` of the same run has done that.
 build_tests() {
-    [ -n "${HOLDFAST_IS_BUILT:-}" ] || Tests/Steps/build
+    [ "${HOLDFAST_BUILT_AT:-never}" = "$(stat -c %y .build/make/debug/holdfastPackageTests.xctest 2>&1)" ] || Tests/Steps/build
 }
 
 # Builds the Debian packages of the debug build once, for all tests with systemd.
