@@ -29,7 +29,7 @@ jobs:
           if [ "$GITHUB_EVENT_NAME" = pull_request ]; then
             suites=$(Scripts/affected-suites "origin/$GITHUB_BASE_REF...HEAD") seed=1 others='[]'
           else
-            suites=$(ls Tests/Long) seed=$(shuf -i 1000000-2000000000 -n 1) others='["test-all"]'
+            suites=$(ls Tests/Long) seed=$(shuf -i 1000000-2000000000 -n 1) others='["test-all", "bench ONLY=holders"]'
           fi
           targets=$(jq -cn --arg suites "$suites" --argjson others "$others" '$others + ["test ONLY=" + ($suites | split("\n")[])]')
           printf '%s\n' "targets=$targets" "seed=$seed" | tee -a "$GITHUB_OUTPUT"
