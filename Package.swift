@@ -266,7 +266,7 @@ package.targets += [
 
 // MARK: Optional parts
 
-/// The parts that the Makefile adds for one command. Their tests then replace all others.
+/// The parts that our scripts add for one command. Their tests then replace all others.
 let parts = Context.environment["HOLDFAST_PARTS", default: ""].split(separator: " ")
 let keptTests = parts.contains("engine") ? ["DependencyEngineTests", "DocumentationTests"] : []
 if !parts.isEmpty { package.targets.removeAll { $0.isTest && !keptTests.contains($0.name) } }

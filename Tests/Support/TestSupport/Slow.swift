@@ -6,7 +6,7 @@ extension Trait where Self == ConditionTrait {
     package static var slow: Self {
         .enabled(
             if: ProcessInfo.processInfo.environment["HOLDFAST_SLOW_TESTS"] == "1",
-            "is slow or needs other programs: use 'make test-all', or set HOLDFAST_SLOW_TESTS=1"
+            "is slow or needs other programs: see 'make help', or set HOLDFAST_SLOW_TESTS=1"
         )
     }
 
