@@ -72,4 +72,18 @@ final class SessionHoldingTests {
         self.answer(.notHeld)
         #expect(self.actions == [.lose(0), .freed(0)])
     }
+
+    @Test("guarantee 2: a late confirmation does not cover an extension of the session that arrived after it was sent")
+    func lateConfirmation() throws {
+        self.claim()
+        self.answer(self.grant)
+        self.handle(.extended(.init(safeUntil: .seconds(40), version: 9)))
+        let confirmation = try #require(self.holding.takeAttempts(now: self.now).first)
+        // A forced revoke after the confirmation has changed the version again.
+        self.handle(.extended(.init(safeUntil: .seconds(50), version: 10)))
+        self.handle(.answered(confirmation, self.grant))
+        #expect(self.actions == [.hold(0, token: 7, safeUntil: .seconds(40))])
+        #expect(self.answer(.notHeld) == [.confirm(token: 7)])
+        #expect(self.actions == [.lose(0), .freed(0)])
+    }
 }

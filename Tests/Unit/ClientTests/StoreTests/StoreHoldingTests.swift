@@ -74,6 +74,36 @@ import Testing
         #expect(self.starts == [60, isInterrupted ? 123 : 122])
     }
 
+    @Test("a later holder with a shorter duration does not shorten the wait after a deletion")
+    func shorterSuccessor() {
+        func record(of holder: String, token: UInt64, seconds: Int) -> LeaseRecord {
+            LeaseRecord(
+                holder: holder,
+                instance: "\(holder)/1",
+                token: token,
+                duration: .seconds(seconds),
+                value: nil,
+                version: token == 0 ? nil : "\(token)"
+            )
+        }
+        let own = record(of: "a", token: 0, seconds: 5)
+        let terms = HoldingTerms(duration: own.duration)
+        var holding = StoreHolding(own: own, processPrefix: "a/", terms: terms, waiting: nil, seed: 1, now: .zero)
+        let events: [StoreHolding.Event] = [
+            .timer,
+            .answered(request: 1, .read(record(of: "b", token: 1, seconds: 60))),
+            .observed(record(of: "c", token: 2, seconds: 5)),
+            .observed(nil),
+        ]
+        var claimed: [Duration] = []
+        for event in events {
+            for case .write(_, let record) in holding.handle(event, now: .zero, unixTime: 100) {
+                claimed.append(record.duration)
+            }
+        }
+        #expect(claimed == [.seconds(60)])
+    }
+
     @Test("a call that must not wait gives up only after a change, and outlasts a probation and a dead holder")
     mutating func noWait() {
         let first = self.world.add(waiting: .zero)
