@@ -8,7 +8,7 @@ make test           test every module and a real cluster; ONLY=NAME runs one of 
 make test-all       what CI runs: also systemd, Python, and holders that are killed or cut off
 make test-release   the long suites for packages, examples and outside builds
 make faults         the long suites for faults of processes, networks and disks; needs root
-make bench          measure speed; ONLY= engine, failover, overload, $(BENCHMARKS)
+make bench          measure speed; ONLY=NAME runs one of the benchmarks below
 make build          build the programs and the load generator for production, in .build/release
 make plugin-sdk     build the SDK for plugins of that build, in plugin-sdk/
 make deb            build the Debian packages, and an archive for other hosts
@@ -19,13 +19,13 @@ make format         format the Swift code
 
 Steps: $(sort $(notdir $(wildcard Tests/Steps/*)))
 Long suites: $(sort $(notdir $(wildcard Tests/Long/*)))
+Benchmarks: $(BENCHMARKS)
 endef
 
 PROGRAMS := holdfastd holdfast holdfast-agent
 RUN_BUILD := $(if $(filter-out 0,$(RELEASE)),release,debug)
-comma := ,
-BENCHMARKS := $(patsubst Benchmarks/Scripts/bench-%,%,$(filter-out %-parts,$(sort $(wildcard Benchmarks/Scripts/bench-*))))
-BENCHMARKS := $(subst $() ,$(comma) ,$(BENCHMARKS))
+# `bench-parts` measures the first three. Each of the others has its own script.
+BENCHMARKS := engine failover overload $(filter-out parts,$(sort $(subst Benchmarks/Scripts/bench-,,$(wildcard Benchmarks/Scripts/bench-*))))
 
 # The steps of `make test`. Those that are joined by + run side by side. The results of the strict steps depend on the
 # version of Swift, so users do not run them.
@@ -57,6 +57,7 @@ faults:
 	@Scripts/steps $(or $(ONLY),holders kubernetes signals spellings stack restarts disks pods)
 
 bench:
+	@$(if $(filter-out $(BENCHMARKS),$(ONLY))$(word 2,$(ONLY)),$(error Choose one of these benchmarks: $(BENCHMARKS)))
 	@$(or $(wildcard Benchmarks/Scripts/bench-$(ONLY)),Benchmarks/Scripts/bench-parts)
 
 format:

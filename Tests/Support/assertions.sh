@@ -1,7 +1,8 @@
 # The assertions of tests in bash.
 
-# Repeats a command until it succeeds, and fails after three minutes. Each pause is a quarter of the time that has
-# passed, and at most a second, because most commands start a program and would otherwise occupy a processor.
+# Evaluates its arguments as one command until that succeeds, and gives up if it still fails after three minutes. Each
+# pause is a quarter of the time that has passed, and at most a second, because most commands start a program and would
+# otherwise occupy a processor.
 await() {
     local -
     set +x

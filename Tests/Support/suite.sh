@@ -4,7 +4,10 @@ set -euo pipefail
 suite=$(realpath "$0")
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
-[[ ${HOLDFAST_SEED-1} =~ ^[0-9]+$ ]] || { echo "HOLDFAST_SEED must be a whole number, but is '$HOLDFAST_SEED'" >&2; exit 64; }
+if [[ ! ${HOLDFAST_SEED-1} =~ ^(0|[1-9][0-9]{0,17})$ ]]; then
+    echo "HOLDFAST_SEED must be a whole number with up to 18 digits and no leading zero, but is '$HOLDFAST_SEED'" >&2
+    exit 64
+fi
 [ -n "${HOLDFAST_IS_SET_UP:-}" ] || Scripts/setup "$suite"
 [ "${HOLDFAST_SETUP:-}" != print ] || exit 0
 export HOLDFAST_SLOW_TESTS=1 HOLDFAST_SUITE=${suite##*/} PYTHONDONTWRITEBYTECODE=1
