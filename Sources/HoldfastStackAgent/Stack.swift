@@ -20,9 +20,7 @@ struct Stack: FileSetRules {
         logger: Logger,
         metrics: (any MetricsFactory)? = nil
     ) {
-        var configuration = EngineConfiguration().forAgent(shutdown)
-        // After a failure, the recorded output of a probe would be mistaken for output of the program itself.
-        configuration.recordsRecentLines = false
+        let configuration = EngineConfiguration().forAgent(shutdown)
         self.engine = Engine(configuration: configuration, logger: logger, metrics: metrics, wording: StackWording())
         self.selection = selection
     }

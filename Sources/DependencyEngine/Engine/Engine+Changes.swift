@@ -207,7 +207,7 @@ extension EngineRunner {
                 engineState: self.machine.state
             )
             let message = "\(prefix) is covered by \(holders.abbreviated()), and is removed at the end of the tenure"
-            self.events.log(LogEntry(event: event, recorded: [], level: .info, message: message))
+            self.events.log(LogEntry(event: event, level: .info, message: message))
         }
     }
 

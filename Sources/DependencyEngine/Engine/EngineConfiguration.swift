@@ -17,8 +17,6 @@ public struct EngineConfiguration: Sendable, Hashable {
     public var shutdownDeadline: Duration?
     /// The seed for the random part of restart delays. With the same seed, a test gets the same delays in each run.
     public var seed: UInt64
-    /// Whether the engine keeps a worker's recent lines below the log level, and logs them after a failure.
-    package var recordsRecentLines = true
     /// Whether the exit of this process ends its container, so that the kernel kills all other processes.
     package var endsContainer = hasProcessIDOne
 

@@ -131,28 +131,14 @@ extension EngineRunner {
 
     /// Converts `event` to an `EngineEvent`, and sends it to the log, the observers and the metrics.
     private func report(_ event: MachineEvent) {
-        // When a worker fails, the engine also logs the worker's recent lines that were below the log level. If the
-        // worker keeps failing with the same error, these lines are logged only for the first failure.
-        let mayHaveLines =
-            self.workerLog.recorderCapacity > 0 && !event.isRepeated
-            && (event.kind == .failed || event.kind == .parked)
         // Read the log level for each event, because a log handler can change its level at any time.
         let isLogged = self.logger.logLevel <= event.logLevel
         // Return early if nothing would receive the event, because building the event's strings takes time.
-        guard mayHaveLines || self.metrics != nil || isLogged || self.events.hasObservers else { return }
+        guard self.metrics != nil || isLogged || self.events.hasObservers else { return }
         let engineEvent = self.machine.engineEvent(from: event)
-        var lines: [FlightLine] = []
-        if mayHaveLines, event.kind == .failed || engineEvent.error != nil, let id = event.manifold {
-            // Get the log lines that the worker's handle has recorded before the failure. If the worker has just ended,
-            // its handle is the last one in `ended.workers`. If it still runs, its handle is in `slots`.
-            for case let handle? in [self.ended.workers.last, self.slots[id].handle]
-            where handle.id == id && handle.generation == event.generation {
-                lines = handle.log.takeLines()
-            }
-        }
         self.events.send(engineEvent)
         if isLogged {
-            var entry = LogEntry(event: engineEvent, recorded: lines)
+            var entry = LogEntry(event: engineEvent)
             switch self.wording.line(for: engineEvent, of: self.machine.summary(for: event)) {
             case .standard: break
             case .hidden: entry.level = .debug

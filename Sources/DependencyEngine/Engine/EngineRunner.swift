@@ -75,7 +75,7 @@ package actor EngineRunner {
         let steppingClock = clock as? any SteppingClock
         let clock = EngineClock(clock)
         self.clock = clock
-        self.workerLog = EngineLog(logger, configuration, clock: clock)
+        self.workerLog = EngineLog(logger, clock: clock)
         self.testWaitLimit = clock.isReal ? nil : .seconds(45)
         self.wording = wording
         self.machine = EngineMachine(configuration: configuration, wording: wording)
@@ -261,7 +261,7 @@ extension EngineRunner {
             error: error,
             engineState: self.machine.state
         )
-        self.events.log(LogEntry(event: event, recorded: []))
+        self.events.log(LogEntry(event: event))
         self.events.send(event)
     }
 

@@ -74,23 +74,12 @@ final class EventBroadcast: Sendable {
     }
 }
 
-/// An event for the log. If the event reports the failure of a worker, `recorded` contains recent log lines of this
-/// worker that were below the log level.
+/// An event for the log.
 struct LogEntry: Sendable {
     let event: EngineEvent
-    let recorded: [FlightLine]
     /// If `level` and `message` are set, they replace the event's own level and text.
     var level: Logger.Level?
     var message: String?
 
-    func write(to logger: Logger) {
-        if !self.recorded.isEmpty {
-            // The recorded lines are below the log level of the handler. Some handlers ignore such lines, so lower the
-            // level of this copy of the handler.
-            var handler = logger.handler
-            handler.logLevel = .trace
-            for line in self.recorded { line.write(to: handler, before: self.event.at) }
-        }
-        self.event.log(to: logger, level: self.level, message: self.message)
-    }
+    func write(to logger: Logger) { self.event.log(to: logger, level: self.level, message: self.message) }
 }

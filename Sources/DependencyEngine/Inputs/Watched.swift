@@ -10,8 +10,8 @@ public struct Watched<Value: Sendable>: Sendable {
     /// Changes the value of a `Watched`. A setter can be used from any task.
     public struct Setter: Sendable {
         fileprivate let cell: OutputCell
-        /// Makes calls of `set` and `update` run one at a time. The `Bool` is unused; see `EngineLog.recorderLock` for
-        /// why it is not `Void`.
+        /// Makes calls of `set` and `update` run one at a time. The `Bool` is unused. It is not `Void`, because
+        /// ThreadSanitizer would then report a false race (Swift 6.3.1).
         private let lock = Locked(false)
 
         fileprivate init(cell: OutputCell) {

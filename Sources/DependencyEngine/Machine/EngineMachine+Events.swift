@@ -14,14 +14,11 @@ package struct MachineEvent: Sendable {
         let reason: String?
         let error: String?
         let retryIn: Duration?
-        /// Whether the manifold has failed with the same error as the last time.
-        let isRepeated: Bool
 
-        init(reason: String?, error: String?, retryIn: Duration?, isRepeated: Bool) {
+        init(reason: String?, error: String?, retryIn: Duration?) {
             self.reason = reason
             self.error = error
             self.retryIn = retryIn
-            self.isRepeated = isRepeated
         }
     }
 
@@ -34,8 +31,6 @@ package struct MachineEvent: Sendable {
     let details: Details
     /// Whether the manifold is a job whose work is done.
     var isDone = false
-
-    var isRepeated: Bool { if case .texts(let texts) = self.details { texts.isRepeated } else { false } }
 
     var logLevel: Logger.Level {
         guard case .texts(let texts) = self.details else {
@@ -51,12 +46,11 @@ extension EngineMachine {
         _ id: ManifoldID,
         reason: String? = nil,
         error: String? = nil,
-        retryIn: Duration? = nil,
-        isRepeated: Bool = false
+        retryIn: Duration? = nil
     ) {
         var details = MachineEvent.Details.none
         if reason != nil || error != nil || retryIn != nil {
-            details = .texts(.init(reason: reason, error: error, retryIn: retryIn, isRepeated: isRepeated))
+            details = .texts(.init(reason: reason, error: error, retryIn: retryIn))
         }
         self.report(kind, id, details: details, willRetry: retryIn != nil)
     }
@@ -96,7 +90,7 @@ extension EngineMachine {
             manifold: nil,
             generation: 0,
             attempt: 0,
-            details: reason.map { .texts(.init(reason: $0, error: nil, retryIn: nil, isRepeated: false)) } ?? .none
+            details: reason.map { .texts(.init(reason: $0, error: nil, retryIn: nil)) } ?? .none
         )
         self.actions.append(.event(event))
     }

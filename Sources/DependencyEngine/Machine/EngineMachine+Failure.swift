@@ -62,7 +62,6 @@ extension EngineMachine {
         self.nodes[id].failures.inARow += 1
         self.nodes[id].failures.total += 1
         self.nodes[id].failures.lastAt = self.now
-        let isRepeated = self.nodes[id].failures.lastError == message
         self.nodes[id].failures.lastError = message
         let failures = self.nodes[id].failures.inARow
         if self.nodes[id].isManualJob {
@@ -88,7 +87,7 @@ extension EngineMachine {
         guard self.state == .running else { return self.report(.failed, id, error: message) }
         let delay = policy.delay(after: failure, count: failures, random: self.random.nextUnit())
         self.backOff(id, for: delay, isFixed: failure.retryAfter != nil)
-        self.report(.failed, id, error: message, retryIn: delay, isRepeated: isRepeated)
+        self.report(.failed, id, error: message, retryIn: delay)
     }
 
     /// Whether a ready worker has not run for long enough to be trusted. A program needs a second, because it can be

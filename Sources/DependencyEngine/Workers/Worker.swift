@@ -242,7 +242,7 @@ public struct WorkerContext: Sendable {
         degraded: @escaping @Sendable (String?) -> Void = { _ in },
         finishedDraining: @escaping @Sendable () -> Void
     ) -> WorkerContext {
-        let engine = EngineLog(logger, EngineConfiguration(), clock: EngineClock(clock))
+        let engine = EngineLog(logger, clock: EngineClock(clock))
         let log = WorkerLog(manifold: manifold, generation: 1, attempt: 1, engine: engine)
         return WorkerContext(log: log, logger: logger, stop: stop) { message in
             switch message {

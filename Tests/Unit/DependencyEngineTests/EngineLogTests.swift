@@ -63,7 +63,6 @@ import Testing
         logger.logLevel = .info
         let failing = Manifold("x") {
             Recording(name: "x", journal: journal) { context in
-                context.logger.debug("mine")
                 if context.generation == 1 { throw Broken() }
             }
         }
@@ -76,7 +75,7 @@ import Testing
             await journal.wait(for: "run x", count: 2)
             blocker.open()
         }
-        #expect(log.lines.contains { $0.hasPrefix("debug mine") })
+        #expect(log.lines.contains { $0.hasPrefix("warning x failed: broken") })
     }
 
     @Test("an engine ends even if its log handler blocks forever")

@@ -47,22 +47,21 @@ private struct ListLog: LogHandler {
 }
 
 @Suite(.timeLimit(.minutes(1))) struct LoggingRecipe {
-    @Test("the last debug lines of a failed worker are written, although the level is info")
-    func recorder() async throws {
+    @Test(
+        "a worker's lines have its metadata, and its debug lines appear only at that level, even if it fails",
+        arguments: [Logger.Level.info, .debug]
+    )
+    func levels(level: Logger.Level) async throws {
         let lines = ListLog.Lines()
-        let logger = Logger(label: "test", factory: { _ in ListLog(lines: lines) })
+        let logger = Logger(label: "test", factory: { _ in ListLog(lines: lines, logLevel: level) })
         let importer = Manifold("importer") { Importer() }.restart(RestartPolicy(jitter: 0))
         try await withEngine([importer], clock: ManualClock(), failing: ["importer"], logger: logger) { engine in
             try await until(engine) { $0["importer"]?.failureCount == 1 }
         }
-        let expected = """
-            info importing attempt=1 generation=1 manifold=importer
-            debug reading attempt=1 before-failure-ms=0 file=prices.csv generation=1 manifold=importer recorded-at-ms=0
-            """
-        let wanted = expected.split(separator: "\n").map(String.init)
         let found = lines.all
-        #expect(found.filter(wanted.contains) == wanted, "\(found)")
-        let failure = try #require(found.firstIndex { $0.hasPrefix("warning importer failed: unreachable") })
-        #expect(found[failure - 1] == wanted.last)
+        #expect(found.contains("info importing attempt=1 generation=1 manifold=importer"))
+        #expect(found.contains { $0.hasPrefix("warning importer failed: unreachable") })
+        let debugLine = "debug reading attempt=1 file=prices.csv generation=1 manifold=importer"
+        #expect(found.filter { $0.contains("prices.csv") } == (level == .debug ? [debugLine] : []))
     }
 }
