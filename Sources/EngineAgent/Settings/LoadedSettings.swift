@@ -187,12 +187,21 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
             }
     }
 
-    /// A warning for each environment variable that begins with the agent's prefix but has no effect.
+    /// A warning for each environment variable that begins with the agent's prefix but has no effect, and for each
+    /// secret that is too short to hide.
     package var warnings: [String] {
         let used = Set(self.byKey.keys.map(\.variableName))
-        return self.sources.variables.keys.sorted().filter { !used.contains($0) }.map {
+        let unused: [String] = self.sources.variables.keys.sorted().filter { !used.contains($0) }.map {
             "the variable \(self.sources.prefix)\($0) matches no setting: 'check --show' lists the settings"
         }
+        let short: [String] = self.byKey.compactMap { key, setting in
+            guard let text = (setting.value as? Secret)?.value, !text.isEmpty, !KnownSecrets.canHide(text) else {
+                return nil
+            }
+            return
+                "\"\(key.dotted)\" is too short to be hidden in the log: use at least \(KnownSecrets.shortest) characters"
+        }
+        return unused + short.sorted()
     }
 
     /// Each key with its value and its source. Secrets and the values of credentials are hidden.

@@ -125,6 +125,18 @@ import Testing
         #expect(!shown.contains("sesame") && loaded.secretVariables == ["MY_SHOP_DATABASE_PASSWORD"])
     }
 
+    @Test("a secret that is too short to hide causes a warning", arguments: [("12345", true), ("1234-6", false)])
+    func shortSecret(password: String, isShort: Bool) throws {
+        let warnings = try self.load("{}", variables: ["MY_SHOP_DATABASE_PASSWORD": password]).warnings
+        #expect(warnings.map { $0.hasPrefix(#""database.password" is too short"#) } == (isShort ? [true] : []))
+    }
+
+    @Test("a secret is hidden even if it was never decoded, like a setting's default")
+    func defaultSecret() {
+        let secret = Secret("a-default-password")
+        #expect(KnownSecrets.hide(in: "using \(secret.value)") == "using <secret>")
+    }
+
     @Test(
         "an error names the file, the key and the remedy",
         arguments: [
