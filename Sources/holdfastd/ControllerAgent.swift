@@ -56,6 +56,7 @@ extension ControllerAgent {
         }
         if configuration.requiresPlugins { try self.control.plugins?.requireAll() }
         self.control.faultInjection = configuration.faultInjection
+        self.control.savesOnlyQuarantinable = true
         self.control.observers = ["health-monitor", "metrics"]
         setControl.set(self.control)
     }

@@ -212,21 +212,27 @@ extension EngineRunner {
     }
 
     /// Returns a copy of the plan in which workers begin as parked if the agent has saved them as parked. This keeps
-    /// them stopped after a restart of the agent. It affects only new prefixes, and new manifolds that were declared as
-    /// `quarantinable()`.
+    /// them stopped after a restart of the agent. It affects only new prefixes and new manifolds.
     private func addingSavedParks(to plan: GraphPlan) -> GraphPlan {
         guard let parkReason = self.parkReason else { return plan }
         var plan = plan
-        for (index, shared) in plan.manifolds.enumerated() where shared.isQuarantinable {
+        for (index, shared) in plan.manifolds.enumerated() {
             guard self.machine.ids[shared.name].flatMap({ self.machine.nodes[$0].manifold }) == nil else { continue }
+            guard let reason = parkReason(shared.name, shared.origin, shared.isQuarantinable) else { continue }
             var manifold = shared.value
-            manifold.parkReason = parkReason(manifold.name, manifold.origin)
+            manifold.parkReason = reason
             plan.manifolds[index] = SharedManifold(manifold)
         }
         let prefixes = Set(plan.scopes.keys).union(
             (plan.scopes.keys + plan.manifolds.map(\.name)).flatMap(\.enclosingPrefixes)
         )
-        plan.parkedPrefixes = prefixes.filter { self.machine.scopes[$0] == nil && parkReason("\($0)/", nil) != nil }
+        // A name can be both a manifold and a prefix. A park of that name then applies only to the manifold.
+        let manifolds: [SharedManifold] = plan.manifolds
+        plan.parkedPrefixes = prefixes.filter { prefix in
+            self.machine.scopes[prefix] == nil
+                && self.machine.ids[prefix].flatMap { self.machine.nodes[$0].manifold } == nil
+                && parkReason("\(prefix)/", nil, false) != nil && !manifolds.contains { $0.name == prefix }
+        }
         return plan
     }
 }

@@ -8,7 +8,7 @@ extension Engine {
     /// - Throws: `EngineError.Code.unknownManifold` if `name` is neither a manifold nor a prefix. A prefix stands for
     ///   all manifolds under it.
     public func bounce(_ name: String) async throws {
-        try await self.runner.request(.bounce, name, by: self.caller)
+        try await self.runner.request(.bounce, [name], by: self.caller)
     }
 
     /// Stops a manifold, and keeps it stopped until `resume(_:)` is called. The workers that received its output as a
@@ -17,7 +17,7 @@ extension Engine {
     ///
     /// - Throws: `EngineError.Code.unknownManifold` if `name` is neither a manifold nor a prefix.
     public func park(_ name: String) async throws {
-        try await self.runner.request(.park, name, by: self.caller)
+        try await self.runner.request(.park, [name], by: self.caller)
     }
 
     /// Allows a parked manifold to start again, whether it was parked on request or because of an error. The engine
@@ -29,7 +29,7 @@ extension Engine {
     /// - Throws: `EngineError.Code.unknownManifold` if `name` is neither a manifold nor a prefix, and `.parkedPrefix`
     ///   if it is under a parked prefix.
     public func resume(_ name: String) async throws {
-        try await self.runner.request(.resume, name, by: self.caller)
+        try await self.runner.request(.resume, [name], by: self.caller)
     }
 
     /// Treats a running manifold as if its worker had thrown `error`. Does nothing if the manifold does not run.
@@ -43,7 +43,15 @@ extension Engine {
     public func fail(_ name: String, _ error: any Error) async throws {
         try await self.runner.fail(name, error, by: self.caller)
     }
+
+    /// Applies a request to all these manifolds and prefixes, or to none if it throws.
+    package func request(_ request: OperatorRequest, names: [String]) async throws {
+        try await self.runner.request(request, names, by: self.caller)
+    }
 }
+
+/// Returns why a manifold begins as parked, or nil if it may start. The name of a prefix ends with a slash.
+package typealias SavedParkReason = @Sendable (_ name: String, _ origin: String?, _ isQuarantinable: Bool) -> String?
 
 extension EngineRunner {
     fileprivate func fail(_ name: String, _ error: any Error, by caller: Caller) async throws(EngineError) {
@@ -56,9 +64,7 @@ extension EngineRunner {
     }
 
     /// Sets the function that decides whether a newly installed manifold or prefix begins as parked; see `parkReason`.
-    package func parkOnInstall(_ reason: @escaping @Sendable (_ name: String, _ origin: String?) -> String?) {
-        self.parkReason = reason
-    }
+    package func parkOnInstall(_ reason: @escaping SavedParkReason) { self.parkReason = reason }
 
     /// Returns a function for each external program that runs under this name or prefix. Each function sends a signal
     /// to its program.
@@ -77,15 +83,21 @@ extension EngineRunner {
     /// Returns the names that `request` adds to, or removes from, the agent's saved list of parked workers and
     /// prefixes. Throws the error that the request itself would throw.
     ///
-    /// The agent saves this list so that the workers stay parked after the agent restarts. The list contains only
-    /// workers that were declared as `quarantinable()`, and prefixes that contain such a worker.
-    package func savedParks(changedBy request: OperatorRequest, name: String) throws(EngineError) -> [String] {
-        let workers = self.names(matching: name).filter(self.isQuarantinable)
-        return switch try self.machine.message(for: request, name: name) {
-        case .parkPrefix: workers.isEmpty ? [] : ["\(name)/"]
-        case .resumePrefix: ["\(name)/"]
-        default: workers.filter { request == .park || self.machine.scopes.parkedPrefix(above: $0) == nil }
+    /// - Parameter onlyQuarantinable: whether the list has only workers that were declared as `quarantinable()`, and
+    ///   prefixes that contain such a worker.
+    package func savedParks(changedBy request: OperatorRequest, names: [String], onlyQuarantinable: Bool)
+        throws(EngineError) -> [String]
+    {
+        var saved: [String] = []
+        for name in names {
+            let workers = self.names(matching: name).filter { !onlyQuarantinable || self.isQuarantinable($0) }
+            switch try self.machine.message(for: request, name: name) {
+            case .parkPrefix where onlyQuarantinable && workers.isEmpty: break
+            case .parkPrefix, .resumePrefix: saved.append("\(name)/")
+            default: saved += workers.filter { request == .park || self.machine.scopes.parkedPrefix(above: $0) == nil }
+            }
         }
+        return saved
     }
 
     /// Returns the workers that a request for these names and prefixes affects. Throws the error that the request
@@ -119,8 +131,14 @@ extension EngineRunner {
         MachineFailure(error, classify: classify)
     }
 
-    fileprivate func request(_ request: OperatorRequest, _ name: String, by caller: Caller) throws(EngineError) {
-        self.process(try self.machine.message(for: request, name: self.machine.fullName(toStop: name, for: caller)))
+    fileprivate func request(_ request: OperatorRequest, _ names: [String], by caller: Caller) throws(EngineError) {
+        var messages: [EngineMessage] = []
+        for name in names {
+            messages.append(
+                try self.machine.message(for: request, name: self.machine.fullName(toStop: name, for: caller))
+            )
+        }
+        for message in messages { self.process(message) }
     }
 
     private func workers(called name: String) throws(EngineError) -> [WorkerHandle] {

@@ -36,9 +36,8 @@ package actor EngineRunner {
     private var timer = DeadlineTimer()
     /// A cell that changes each time the engine has processed messages. Each change wakes the readers of `changes()`.
     private nonisolated let turns = OutputCell(name: "turns")
-    /// Called with the name and the origin of a new quarantinable manifold. Returns the reason to install the manifold
-    /// as parked, or nil to let it start. A name that ends with a slash stands for a prefix. Must not block.
-    var parkReason: (@Sendable (String, String?) -> String?)?
+    /// Called for each new manifold and prefix. Must not block.
+    var parkReason: SavedParkReason?
     /// Nil until the first reload.
     var reloadOwner: ReloadOwner?
     /// The new workers whose tasks have not been created yet.

@@ -110,12 +110,12 @@ package struct FaultHistory: Sendable {
         unlink(path)
     }
 
-    @Sendable private func parkReason(of worker: String, plugin: String?) -> String? {
-        // Do not park a whole prefix, because it can contain workers that are not quarantinable.
-        if self.isUnknown, !worker.hasSuffix("/") {
+    @Sendable private func parkReason(of worker: String, plugin: String?, isQuarantinable: Bool) -> String? {
+        // The agent may be unable to work without its other workers, so they start.
+        if self.isUnknown, isQuarantinable {
             return "may have been \(self.wording.parkedText): repair or delete \(self.file.path), and restart the agent"
         }
-        let quarantine = self.current.quarantineReason(of: worker, plugin: plugin)
+        let quarantine = isQuarantinable ? self.current.quarantineReason(of: worker, plugin: plugin) : nil
         guard
             let reason = quarantine
                 ?? self.current.parkReason(of: worker, wording: self.wording)

@@ -10,9 +10,7 @@ extension AgentRequests {
     func change(_ names: [String], with method: EngineMethod, waits: Bool, notify: @escaping Notify) async throws
         -> ChangeOutcome
     {
-        guard let request = OperatorRequest(rawValue: method.rawValue.lowercased()) else {
-            throw ConfigurationError("the method must be Bounce, Park or Resume")
-        }
+        let request = try OperatorRequest(method)
         let workers = try await self.runner.workers(for: request, names: names)
         // A restart starts a stopped worker, which fails below a stopped prefix.
         if request == .bounce, self.control.bounceStartsParkedWorker {
@@ -26,19 +24,29 @@ extension AgentRequests {
             }
         }
         let before = await self.runner.reports(of: self.runner.withDependents(workers))
-        var rolling: [(program: String, copies: [String])] = []
+        var (atOnce, withCopies) = ([String](), [String]())
         for name in names {
-            let copies = request == .park ? [] : await self.runner.copiesToChange(of: name)
-            if request == .bounce, copies.contains(where: { $0.hasInstance && $0.state != .stopping }) {
-                let new = copies.map(\.name).filter { copy in !rolling.contains { $0.copies.contains(copy) } }
-                rolling.append((String(name.prefix { $0 != "/" }), new))
+            if request == .bounce, await self.runner.hasRunningCopy(name) {
+                withCopies.append(name)
+            } else {
+                atOnce.append(name)
+            }
+        }
+        var isSaved: Bool = try await self.applyWithCopies(method, to: atOnce)
+        var rolling: [(program: String, copies: [String])] = []
+        for name in withCopies {
+            // If the restart of an input has just stopped the copies, they start together.
+            guard await self.runner.hasRunningCopy(name) else {
+                isSaved = try await self.applyWithCopies(method, to: [name]) && isSaved
                 continue
             }
-            try await self.apply(method, to: name)
-            // Resuming a prefix leaves the copies that were parked one by one, or that are manual.
-            for copy in copies where await self.runner.summary(of: copy.name)?.state == .parked {
-                try await self.apply(.resume, to: copy.name)
-            }
+            let copies: [String] = await self.runner.copiesToChange(of: name).map(\.name)
+            let new: [String] = copies.filter { copy in !rolling.contains { $0.copies.contains(copy) } }
+            rolling.append((String(name.prefix { $0 != "/" }), new))
+        }
+        if request == .park, self.control.faults == nil {
+            let agent: String = self.control.wording.nouns.engine
+            notify("this lasts until the \(agent) restarts, because it was started without --state DIRECTORY")
         }
         // The copies are replaced even if the command does not wait, or is interrupted.
         let roll = Task(executorPreference: Engine.threads) { [rolling] in
@@ -51,6 +59,7 @@ extension AgentRequests {
             }
             return ChangeOutcome(succeeded: true, text: "")
         }
+        guard isSaved else { throw EngineControl.Failure.notSaved }
         guard waits else { return ChangeOutcome(succeeded: true, text: "") }
         let rolled = try await roll.value
         guard rolled.succeeded else { return rolled }
@@ -62,6 +71,18 @@ extension AgentRequests {
             mustStop: request == .park,
             notify: notify
         )
+    }
+
+    /// Applies a request to all these workers in one step. Returns false if it applies, but could not be saved.
+    private func applyWithCopies(_ method: EngineMethod, to names: [String]) async throws -> Bool {
+        let isSaved: Bool = try await self.apply(method, to: names)
+        guard method != .park else { return isSaved }
+        // Resuming a prefix leaves the copies that were parked one by one, or that are manual.
+        var parked: [String] = []
+        for name in names {
+            parked += await self.runner.copiesToChange(of: name).filter { $0.state == .parked }.map(\.name)
+        }
+        return try await self.apply(.resume, to: parked) && isSaved
     }
 
     /// Restarts one copy after the other, and stops at the first one that does not become ready.
@@ -79,7 +100,7 @@ extension AgentRequests {
                 guard let state = await self.runner.summary(of: copy)?.state,
                     state != .parked || wereParked.contains(copy)
                 else { continue }
-                try await self.apply(.bounce, to: copy)
+                guard try await self.apply(.bounce, to: [copy]) else { throw EngineControl.Failure.notSaved }
                 var outcome = try await self.outcome(of: [copy], since: [], mustStop: false, notify: notify)
                 guard !outcome.succeeded else { continue }
                 let rest = Array(copies.dropFirst(index + 1))
@@ -153,6 +174,10 @@ extension EngineRunner {
     fileprivate func copiesToChange(of name: String) -> [ManifoldReport] {
         let copies = self.reports(of: self.copies(of: name))
         return copies.filter { $0.state != .ready } + copies.filter { $0.state == .ready }
+    }
+
+    fileprivate func hasRunningCopy(_ name: String) -> Bool {
+        self.copiesToChange(of: name).contains { $0.hasInstance && $0.state != .stopping }
     }
 
     /// Returns the current reports of the workers that have stopped or begun to stop since these earlier reports.

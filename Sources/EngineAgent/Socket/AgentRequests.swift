@@ -114,9 +114,10 @@ struct AgentRequests: Sendable {
         )
     }
 
-    func apply(_ method: EngineMethod, to name: String) async throws {
-        self.logChange(method, of: name)
-        _ = try await self.control.call(method.rawValue, parameters: JSONValue(["name": name]).serialized)
+    /// Logs and applies a request. Returns false if it applies, but could not be saved.
+    func apply(_ method: EngineMethod, to names: [String]) async throws -> Bool {
+        for name in names { self.logChange(method, of: name) }
+        return try await self.control.apply(OperatorRequest(method), to: names)
     }
 
     private func logChange(_ method: EngineMethod?, of name: String?) {

@@ -29,6 +29,9 @@ package struct EngineControl: Sendable {
     /// Whether `engine bounce` also starts a worker that an operator has parked. If false, the command is rejected for
     /// such a worker. It is false in a controller (`holdfastd`).
     package var bounceStartsParkedWorker = false
+    /// Whether `faults` saves only the parks of quarantinable workers. It is true in a controller, whose own workers
+    /// must all run again after a restart.
+    package var savesOnlyQuarantinable = false
     let wording: any AgentWording
 
     /// Creates the control for an engine.
@@ -142,17 +145,6 @@ package struct EngineControl: Sendable {
                 )
             }
             try await self.engine.fail(name, InjectedFault())
-        case .bounce:
-            if let why = try? await self.engine.why(name), why.state == .parked {
-                guard self.bounceStartsParkedWorker else {
-                    throw Failure.notValid("\(why.name) is parked (\(why.reason)): use the command 'engine resume'")
-                }
-                // The bounce makes a periodic worker begin with a round.
-                try await self.engine.bounce(name)
-                return try await self.execute(.resume, request)
-            }
-            try await self.rereadVariables(for: .bounce, names: [name])()
-            try await self.engine.bounce(name)
         case .signal:
             guard let number = signalNumber(named: request.signal?.uppercased() ?? "") else {
                 throw Failure.notValid("cannot send this signal: use a name such as HUP or SIGUSR1")
@@ -163,22 +155,44 @@ package struct EngineControl: Sendable {
                     message: try "\(name) has no process now: the command '\(self.wording.listCommand)' shows its state"
                 )
             }
-        case .park:
-            try await self.engine.park(name)
-            guard try await self.save(.park, name) else { throw Failure.notSaved }
-        case .resume:
-            try await self.rereadVariables(for: .resume, names: [name])()
-            // Save the change before resuming the worker, because the worker may crash the process as soon as it runs.
-            let isSaved = try await self.save(.resume, name)
-            try await self.engine.resume(name)
-            guard isSaved else { throw Failure.notSaved }
+        case .bounce, .park, .resume:
+            guard try await self.apply(OperatorRequest(method), to: [name]) else { throw Failure.notSaved }
         }
         return Array("{}".utf8)
     }
 
+    /// Applies a request to all these workers, or to none if it throws. Returns false if the change applies, but could
+    /// not be saved for the agent's next start.
+    func apply(_ request: OperatorRequest, to names: [String]) async throws -> Bool {
+        switch request {
+        case .bounce:
+            var parked: [String] = []
+            for name in names {
+                guard let why = try? await self.engine.why(name), why.state == .parked else { continue }
+                guard self.bounceStartsParkedWorker else {
+                    throw Failure.notValid("\(why.name) is parked (\(why.reason)): use the command 'engine resume'")
+                }
+                parked.append(name)
+            }
+            try await self.rereadVariables(for: .bounce, names: names.filter { !parked.contains($0) })()
+            // The bounce makes a parked periodic worker begin with a round.
+            try await self.engine.request(.bounce, names: names)
+            return try await self.apply(.resume, to: parked)
+        case .park:
+            try await self.engine.request(.park, names: names)
+            return try await self.save(.park, names)
+        case .resume:
+            try await self.rereadVariables(for: .resume, names: names)()
+            // Save the change before resuming the worker, because the worker may crash the process as soon as it runs.
+            let isSaved: Bool = try await self.save(.resume, names)
+            try await self.engine.request(.resume, names: names)
+            return isSaved
+        }
+    }
+
     /// Reads the variables of the programs that a request would start. Returns the function that applies them.
     func rereadVariables(for request: OperatorRequest, names: [String]) async throws -> @Sendable () -> Void {
-        guard let plugins = self.plugins, request != .park else { return {} }
+        guard let plugins = self.plugins, request != .park, !names.isEmpty else { return {} }
         let workers = try await self.engine.runner.workers(startedBy: request, names: names)
         do {
             return try await Task(executorPreference: Engine.threads) { try plugins.rereadVariables(of: workers) }.value
@@ -187,10 +201,14 @@ package struct EngineControl: Sendable {
         }
     }
 
-    /// Saves that an operator has parked or resumed a worker, so that this still applies after the agent restarts.
+    /// Saves that an operator has parked or resumed workers, so that this still applies after the agent restarts.
     /// Returns false if writing to the disk fails.
-    private func save(_ request: OperatorRequest, _ name: String) async throws -> Bool {
-        let names = try await self.engine.runner.savedParks(changedBy: request, name: name)
+    private func save(_ request: OperatorRequest, _ requested: [String]) async throws -> Bool {
+        let names: [String] = try await self.engine.runner.savedParks(
+            changedBy: request,
+            names: requested,
+            onlyQuarantinable: self.savesOnlyQuarantinable
+        )
         guard let faults = self.faults, !names.isEmpty else { return true }
         return await Task(executorPreference: Engine.threads) {
             faults.update { record in
@@ -216,13 +234,22 @@ package struct EngineControl: Sendable {
 }
 
 extension EngineControl.Failure {
-    fileprivate static let notSaved = Self(
+    static let notSaved = Self(
         code: "",
         message: "the change applies now, but cannot be saved for the next start: see the agent's log"
     )
 
     fileprivate static func notValid(_ message: String) -> Self {
         Self(code: "not valid", message: message)
+    }
+}
+
+extension OperatorRequest {
+    init(_ method: EngineMethod) throws(ConfigurationError) {
+        guard let request = Self(rawValue: method.rawValue.lowercased()) else {
+            throw ConfigurationError("the method must be Bounce, Park or Resume")
+        }
+        self = request
     }
 }
 

@@ -75,6 +75,8 @@ import Testing
             await 'shop engine why tenants/web | head -n 1 | grep "^database: parked"'
             get /health | grep 503
             await 'journalctl -x EVENT=parked | grep "shop start database"'
+            # The park would outlast the restart below.
+            shop start database
             echo '{"savingSeconds": 5}' >/etc/shop.json
             kill -STOP $(show MainPID shop)
             await '[ $(show NRestarts shop) = 1 ] && systemctl is-active shop'

@@ -72,10 +72,15 @@ import Testing
     @Test("a saved park of a prefix applies before its workers start")
     func savedPark() async throws {
         try await withEngine { engine in
-            await engine.runner.parkOnInstall { name, _ in name == "t/north/" ? "saved" : nil }
+            await engine.runner.parkOnInstall { name, _, _ in name == "t/north/" ? "saved" : nil }
             try await engine.install(self.tenant("t/north").ofPlugin("Mail"))
             #expect(await engine.report().manifolds.allSatisfy { $0.state == .parked && $0.generation == 0 })
-            #expect(try await engine.runner.savedParks(changedBy: .resume, name: "t/north") == ["t/north/"])
+            let saved = try await engine.runner.savedParks(
+                changedBy: .resume,
+                names: ["t/north"],
+                onlyQuarantinable: true
+            )
+            #expect(saved == ["t/north/"])
         }
     }
 
