@@ -33,7 +33,9 @@ extension ControllerAgent {
         }
         let configuration = settings.value
         let metrics = MetricRegistry(prefix: "holdfast_", builtIn: AgentMetrics.ofEngine)
-        let engine = Engine(logger: logger, metrics: metrics.factory)
+        var engineConfiguration: EngineConfiguration = .init()
+        engineConfiguration.endsAfterAbandoning = true
+        let engine = Engine(configuration: engineConfiguration, logger: logger, metrics: metrics.factory)
         // The workers need an `EngineControl`, but the final one exists only after the plugins are loaded. So give the
         // workers a placeholder. `setControl` replaces the placeholder below, before any worker runs.
         let (control, setControl) = Watched.make(EngineControl(engine))

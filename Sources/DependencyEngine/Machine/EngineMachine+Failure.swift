@@ -134,7 +134,8 @@ extension EngineMachine {
     }
 
     /// Treats a running start function or worker as failed, and stops it after the workers that use its output.
-    mutating func failRunning(_ id: ManifoldID, _ failure: MachineFailure, _ reason: StopReason) {
+    mutating func failRunning(_ id: ManifoldID, _ failure: MachineFailure, _ reason: StopReason, isStuck: Bool = false)
+    {
         guard case .running(let phase) = self.nodes[id].state else { return }
         let (wasReady, readySince) = (self.nodes[id].isReady, self.nodes[id].readySince)
         if wasReady { self.actions.append(.retract(id)) }
@@ -142,7 +143,7 @@ extension EngineMachine {
         // Do not keep the phase `ready`, because the output of a failed worker must not be used, even while the worker
         // still runs.
         let failedPhase = phase == .starting ? phase : .started(waitingFor: nil)
-        self.beginStop(id, in: failedPhase, reason)
+        self.beginStop(id, in: failedPhase, reason, isStuck: isStuck)
         self.handleExit(id, failure, readySince: readySince)
         self.stopUsers(of: id)
         self.startDelayedDependents(id)

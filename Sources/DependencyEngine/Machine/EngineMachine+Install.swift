@@ -148,7 +148,7 @@ extension EngineMachine {
         // Keep the generation, the counter that identifies each worker of this name. If it began at 0 again, a late
         // message from an old worker could be mistaken for a message from a new worker.
         bare.generation = old.generation
-        bare.abandonedCount = old.abandonedCount
+        (bare.abandonedCount, bare.waitsForAbandoned) = (old.abandonedCount, old.waitsForAbandoned)
         // Keep the reason why the worker ended. Its dependents may still be stopping, and their events name this reason
         // as the cause.
         bare.endReason = old.endReason

@@ -12,13 +12,15 @@ extension EngineMachine {
 
     /// Moves a running manifold to the state `stopping`. Its worker is asked to end later, when the `StopOrder` allows
     /// it.
-    mutating func beginStop(_ id: ManifoldID, in phase: MachineNode.Phase, _ reason: StopReason) {
+    mutating func beginStop(_ id: ManifoldID, in phase: MachineNode.Phase, _ reason: StopReason, isStuck: Bool = false)
+    {
         self.endSettling(id)
         self.nodes[id].stopError = nil
         self.nodes[id].changeBegan = self.now
         // If the worker has not become ready, no other worker can be using it. Its stop is then marked as urgent, so
         // that it does not wait for its turn in the `StopOrder`.
-        self.setState(id, .stopping(phase, MachineNode.Stop(reason: reason, isUrgent: !self.nodes[id].isReady)))
+        let stop = MachineNode.Stop(reason: reason, isUrgent: !self.nodes[id].isReady, isStuck: isStuck)
+        self.setState(id, .stopping(phase, stop))
         self.newStops.append(id)
         self.stopDependents(lacking: id)
         self.endTenure(of: id)
@@ -261,15 +263,29 @@ extension EngineMachine {
         self.setStateTimer(id, after: max(self.nodes[id].stopDeadlines.cancelled, Permits.longestEnd))
     }
 
-    /// Stops waiting for a worker or start function that does not end, and continues as if it had ended.
+    /// Stops waiting for a worker or start function that does not end. Its inputs may stop then, but its manifold stays
+    /// down until it has ended, unless it has failed its liveness check.
     mutating func abandon(_ id: ManifoldID) {
+        guard case .stopping(let phase, let stop) = self.nodes[id].state else { return }
         self.nodes[id].abandonedCount += 1
+        self.nodes[id].waitsForAbandoned = !stop.isStuck
         self.nodes[id].stopError = "it did not end in time and may still run"
-        let what = self.nodes[id].phase == .starting ? "its start" : "its worker"
-        self.report(.abandoned, id, reason: "\(what) did not end in time and may still run")
+        let problem = "\(phase == .starting ? "its start" : "its worker") did not end in time and may still run"
+        self.report(.abandoned, id, reason: problem)
         self.actions.append(.abandon(id))
+        if self.configuration.endsAfterAbandoning, self.state == .running,
+            self.nodes[id].manifold?.isQuarantinable == false
+        {
+            self.endIfFatal(id, MachineFailure(Verdict.fatal(AbandonedWorker(description: problem))))
+        }
         self.stoppedInstanceEnded(id)
     }
+}
+
+/// The error with which an engine ends instead of waiting for an abandoned worker.
+private struct AbandonedWorker: ExitStatusError, CustomStringConvertible {
+    let description: String
+    let exitStatus: Int32 = 1
 }
 
 // MARK: The end of a worker or start function
@@ -318,10 +334,14 @@ extension EngineMachine {
         return (stop.reason == .failed || stop.reason == .readyTooSlow) && self.nodes[id].failures.inARow > 0
     }
 
-    mutating func abandonedInstanceEnded(_ id: ManifoldID) {
+    /// - Parameter generation: nil for a loan.
+    mutating func abandonedInstanceEnded(_ id: ManifoldID, generation: Int?) {
         guard self.nodes[id].abandonedCount > 0 else { return }
         self.nodes[id].abandonedCount -= 1
         self.removedIDs.append(id)
+        guard generation == self.nodes[id].generation else { return }
+        self.changeNode(id) { $0.waitsForAbandoned = false }
+        self.startIfPossible(id)
     }
 
     private mutating func stoppedInstanceEnded(_ id: ManifoldID) {

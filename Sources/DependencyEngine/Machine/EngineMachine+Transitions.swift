@@ -31,14 +31,14 @@ extension EngineMachine {
         case .parkPrefix(let prefix): self.park(prefix: prefix)
         case .resumePrefix(let prefix): self.resume(prefix: prefix)
         case .loanEnded(let id, wasAbandoned: false): self.endLoans(of: id)
-        case .loanEnded(let id, wasAbandoned: true): self.abandonedInstanceEnded(id)
+        case .loanEnded(let id, wasAbandoned: true): self.abandonedInstanceEnded(id, generation: nil)
         case .fail(let id, let failure): self.transition(id, on: .fail(failure))
         case .worker(let id, let generation, let message) where self.isCurrent(id, generation):
             self.transition(id, on: .worker(message))
-        case .worker(let id, _, .ended): self.abandonedInstanceEnded(id)
-        case .worker(let id, _, .failed(let failure)):
+        case .worker(let id, let generation, .ended): self.abandonedInstanceEnded(id, generation: generation)
+        case .worker(let id, let generation, .failed(let failure)):
             if self.nodes[id].abandonedCount > 0 { self.endIfFatal(id, failure) }
-            self.abandonedInstanceEnded(id)
+            self.abandonedInstanceEnded(id, generation: generation)
         case .worker: break
         }
         self.removeInstallsOfEndedTenures()
@@ -79,7 +79,7 @@ extension EngineMachine {
         case (_, .worker(.hasFailed(let failure))) where failure.isNormalInShutdown && self.state != .running:
             self.requestStop(id, .shutdown)
         case (.running, .fail(let failure)), (.running, .worker(.hasFailed(let failure))):
-            self.failRunning(id, failure, .failed)
+            self.failRunning(id, failure, .failed, isStuck: failure.stuckFor != nil)
         case (_, .worker(.requestsBounce(let reason))): self.workerRequestsBounce(id, reason)
         case (.stopping(.starting, let stop), .worker(.started)), (.stopping(.starting, let stop), .worker(.standby)):
             self.cancelledStartReturned(id, stop)

@@ -79,6 +79,8 @@ package struct MachineNode: Sendable {
         /// Whether a permit is running out. The `StopOrder` then leaves out the workers that only have a `Deferred`
         /// handle to this manifold, because the permit need not cover them.
         var endsWithPermit = false
+        /// Whether the worker has failed its liveness check. The next worker then need not wait for its end.
+        var isStuck = false
         var progress = Progress.waitingForDependents
         /// Why the manifold must not restart after its worker has ended. Nil if it may restart.
         var hold: Hold?
@@ -162,6 +164,8 @@ package struct MachineNode: Sendable {
     var startCount = 0
     /// The number of workers and start functions that did not end in time and may still run.
     var abandonedCount = 0
+    /// Whether the latest worker or start function was abandoned, and must end before the next one starts.
+    var waitsForAbandoned = false
     var failures = FailureCounts()
     /// Why a worker or start function last failed, ended by itself or asked for a restart. Nil if that never happened.
     var endReason: String?
@@ -308,7 +312,7 @@ extension MachineNode {
 
     /// Whether the manifold can start as soon as its required inputs are ready and the engine runs.
     var mayStart: Bool {
-        guard case .down(nil) = self.state else { return false }
+        guard case .down(nil) = self.state, !self.waitsForAbandoned else { return false }
         // Other workers may still use the output of the previous worker. They must end before the next worker starts.
         return self.userCount == 0 && self.loanCount == 0 && self.manifold != nil && !self.isBeingRemoved
     }
@@ -317,6 +321,7 @@ extension MachineNode {
     /// keeps it down.
     var isExpected: Bool {
         self.manifold != nil && !self.isReady && !self.isBeingRemoved && self.hold == nil && !self.isOff
+            && !self.waitsForAbandoned
     }
 
     var isOff: Bool { self.offReason != nil }

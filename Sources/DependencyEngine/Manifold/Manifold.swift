@@ -136,7 +136,8 @@ public struct Manifold: Sendable {
     ///
     /// - Parameters:
     ///   - graceful: The time from the request to stop until the worker's task is cancelled.
-    ///   - cancelled: The time from the cancellation until the engine abandons the worker and continues without it.
+    ///   - cancelled: The time from the cancellation until the engine abandons the worker. The next worker of this
+    ///     manifold still waits for its end, unless it has failed its liveness check.
     public func stopping(graceful: Duration = .seconds(10), cancelled: Duration = .seconds(5)) -> Manifold {
         self.with(\.deadlines, StopDeadlines(graceful: graceful, cancelled: cancelled))
     }

@@ -4,6 +4,7 @@ import HoldfastUtilities
 ///
 /// The engine checks a worker while it is ready, a job while it works, and a periodic worker during its rounds. It does
 /// not check during a shutdown. A worker that fails the check is stopped, and restarts as its `RestartPolicy` says.
+/// If it does not end in time, its replacement runs beside it.
 @nonexhaustive public enum Liveness: Sendable, Hashable {
     /// The engine keeps calling the manifold's `ready:` closure. The check fails if `failures` calls in a row throw an
     /// error or take longer than `every`.

@@ -72,7 +72,8 @@ extension EngineRunner {
         let pausing = installed.filter {
             $0.state == .backingOff && !$0.isFailing && programs.isEmpty
         }.map(\.name)
-        let blocked = self.survivors.map(\.worker)
+        let blocked =
+            self.survivors.map(\.worker) + installed.filter { $0.abandoned > 0 && !$0.hasInstance }.map(\.name)
         // One working copy of a program is enough, so that a rolling restart keeps the agent in its load balancer.
         let spare = Set(installed.compactMap(\.memberOf?.first)).map(self.copies).filter { copies in
             copies.contains { ready.contains($0) && !justStarted.contains($0) }

@@ -140,9 +140,10 @@ import Testing
             try await engine.runner.settled()
             #expect(await engine.report()["deaf"]?.abandoned == 1)
             try await engine.resume("deaf")
-            await journal.wait(for: "run", count: 2)
+            #expect(await engine.report()["deaf"]?.state == .waiting)
             gate.open()
-            while await engine.report()["deaf"]?.abandoned != 0 { await Task.yield() }
+            await journal.wait(for: "run", count: 2)
+            #expect(await engine.report()["deaf"]?.abandoned == 0)
         }
     }
 

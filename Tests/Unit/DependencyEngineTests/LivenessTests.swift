@@ -59,7 +59,7 @@ import Testing
     func abandoned() throws {
         var rig = try MachineRig([declare("a")])
         rig.started("a")
-        rig.send(.request(.bounce, rig.id("a")))
+        rig.send(.fail(rig.id("a"), MachineFailure(kind: .failed, message: "stuck", stuckFor: .seconds(1))))
         rig.advance(.seconds(15))
         rig.started("a")
         #expect(rig.report["a"]?.reason == "running; an abandoned worker still runs")

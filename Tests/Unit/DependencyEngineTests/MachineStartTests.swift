@@ -155,7 +155,7 @@ import Testing
         #expect(rig.take() == ["stop a", "cancel start of a"])
         #expect(rig.node("a").failures.total == 1)
         rig.advance(.seconds(5))
-        #expect(rig.take() == ["abandon a", "start a"])
+        #expect(rig.take() == ["abandon a"])
         #expect(rig.node("a").abandonedCount == 1)
         #expect(rig.state("b") == .ready)
         rig.send(.worker(rig.id("a"), generation: 1, .ended))

@@ -117,8 +117,9 @@ import Testing
         #expect(rig.report["c"]?.abandoned == 1)
         rig.ended("b")
         rig.started("b")
-        #expect(rig.state("c") == .starting)
-        #expect(rig.node("c").generation == 2)
+        #expect(rig.state("c") == .waiting)
+        rig.ended("c")
+        #expect(rig.state("c") == .starting && rig.node("c").generation == 2)
     }
 
     @Test("each manifold can have its own deadlines")

@@ -183,12 +183,12 @@ import Testing
         #expect(rig.take() == ["start b", "start c"])
     }
 
-    @Test("an old instance that does not end is abandoned and replaced")
+    @Test("an old instance that does not end is abandoned, and replaced after its end")
     func abandoned() throws {
         var rig = try self.running()
         try rig.update(removing: ["c"], installing: [declare("c", needs: ["b"])])
         rig.advance(.seconds(15))
-        #expect(rig.take() == ["retract c", "stop c", "cancel c", "abandon c", "start c"])
+        #expect(rig.take() == ["retract c", "stop c", "cancel c", "abandon c"])
         #expect(rig.node("c").abandonedCount == 1)
         rig.send(.worker(rig.id("c"), generation: 1, .failed(MachineFailure(Broken()))))
         #expect(rig.node("c").abandonedCount == 0)

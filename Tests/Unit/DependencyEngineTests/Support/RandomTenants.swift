@@ -95,6 +95,7 @@ struct RandomTenants {
         self.world.run(until: self.world.now + .seconds(self.world.chance(0.5) ? 0.1 : 300))
         try self.reloadSettings()
         for _ in 1...2 {
+            self.world.endAbandonedInstances()
             self.world.run(until: self.world.now + .seconds(300))
             for id in self.world.machine.nodes.indices where self.world.machine.nodes[id].hold != .parkedOnRequest {
                 self.world.send(.request(.resume, id))

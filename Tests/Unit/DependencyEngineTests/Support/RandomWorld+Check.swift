@@ -12,8 +12,8 @@ extension RandomWorld {
     /// Checks the following rules when a manifold starts:
     ///
     /// - Its required inputs are available.
-    /// - Its previous worker has ended or was abandoned.
-    /// - The same is true for each worker that used the output of its previous worker.
+    /// - Its previous worker has ended, or was abandoned after it failed its liveness check.
+    /// - Each worker that used the output of its previous worker has ended or was abandoned.
     ///
     /// Returns the providers whose outputs the new worker receives, with their generations.
     func checkBegin(_ id: ManifoldID) -> [(provider: ManifoldID, generation: Int)] {
@@ -33,8 +33,8 @@ extension RandomWorld {
         if self.loans.keys.contains(where: { $0.id == id }) {
             self.violation("\(name) starts before its old loans have ended")
         }
-        for (key, other) in self.instances where !other.isAbandoned {
-            let overlaps = key.id == id || other.received.contains { $0.provider == id }
+        for (key, other) in self.instances where !other.isAbandoned || !other.hasFailedLivenessCheck {
+            let overlaps = key.id == id || !other.isAbandoned && other.received.contains { $0.provider == id }
             if overlaps { self.violation("\(name) starts before its old instance or an old dependent has ended") }
         }
         return received

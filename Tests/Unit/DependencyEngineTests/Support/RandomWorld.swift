@@ -22,6 +22,7 @@ struct RandomWorld {
         var isDeaf: Bool
         var stopRequests = 0
         var isAbandoned = false
+        var hasFailedLivenessCheck = false
         var wasReady = false
         var isInRound = false
         /// Whether this instance depends on a lease that is about to expire.
@@ -213,9 +214,13 @@ struct RandomWorld {
     /// error that the worker throws.
     mutating func injectFailure(_ id: ManifoldID) {
         let key = self.key(id)
-        let failure = self.classified(self.randomError())
+        var failure = self.classified(self.randomError())
         guard let instance = self.instances[key], !instance.isAbandoned else {
             return self.send(.fail(id, failure))
+        }
+        if self.chance(0.3) {
+            failure.stuckFor = .seconds(1)
+            self.instances[key]?.hasFailedLivenessCheck = true
         }
         let expected = self.expectFailures(key, instance, failure)
         self.send(.fail(id, failure))
@@ -293,6 +298,15 @@ struct RandomWorld {
         self.instances[key]?.isAbandoned = true
         if self.chance(0.3) { self.schedule(key, .startReturns, within: .seconds(30)) }
         if self.chance(0.5) { self.schedule(key, .ends(self.randomError()), within: .seconds(60)) }
+    }
+
+    /// Waits until each stop has ended or was abandoned, and then lets the abandoned instances end.
+    mutating func endAbandonedInstances() {
+        self.run(until: self.now + .seconds(300))
+        for (key, instance) in self.instances.sorted(by: {
+            ($0.key.id, $0.key.generation) < ($1.key.id, $1.key.generation)
+        })
+        where instance.isAbandoned { self.end(key, instance, nil) }
     }
 
     func violation(_ what: String) {
