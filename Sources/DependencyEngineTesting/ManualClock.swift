@@ -69,6 +69,9 @@ public final class ManualClock: CallingClock, SteppingClock, Sendable {
     }
 
     private let state = Locked(State())
+    private let unixTimeAtZero: Double = currentUnixTime
+
+    package var unixTime: Double { self.unixTimeAtZero + self.now.offset.inSeconds }
 
     /// Creates a clock at zero.
     public init() {}

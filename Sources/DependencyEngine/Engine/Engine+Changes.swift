@@ -124,17 +124,20 @@ extension EngineRunner {
         let earlier = plan.previousPrefixes.min().map(self.machine.scopes.manifolds) ?? []
         let ids = plan.previous.union(earlier.filter { self.machine.futureManifold($0, without: []) == nil })
         let workers = ids.compactMap { self.slots[$0].handle }
-        let wereStarting = workers.map { $0.tasks.state.withLock { $0.stage == .startFunction } }
+        // The cancellation of a start function or of a round is a clean stop.
+        let mayBeCancelled: [Bool] = workers.map { worker in
+            worker.manifold.form == .periodic || worker.tasks.state.withLock { $0.stage == .startFunction }
+        }
         self.apply(plan)
         let task = CallingTask(of: engine)
         if self.machine.stops(of: workers.map(\.id), waitFor: self.borrower(task)) { return }
         var problems: [String: String] = [:]
-        for (worker, wasStarting) in zip(workers, wereStarting) {
+        for (worker, mayBeCancelled) in zip(workers, mayBeCancelled) {
             try await self.wait(for: .ended(worker), checked: CheckedWait(purpose: .end(worker), task: task))
             // The wait ends early if the worker now waits for the caller, for example because a shutdown has begun.
             guard self.slots[worker.id].handle !== worker else { return }
             let (error, isLate, hasCancelledLoans) = worker.tasks.state.withLock {
-                ($0.error, $0.activityCount > 0 || $0.isCancelled && !wasStarting, $0.hasCancelledLoans)
+                ($0.error, $0.activityCount > 0 || $0.isCancelled && !mayBeCancelled, $0.hasCancelledLoans)
             }
             if hasCancelledLoans { problems[worker.log.manifold] = "a call of withValue had to be cancelled" }
             if isLate { problems[worker.log.manifold] = "it did not end in time" }

@@ -29,7 +29,7 @@ public struct EngineClock: Clock {
     package let isReal: Bool
     /// Whether the engine itself sleeps with this copy of the clock.
     private var isTimer = false
-    private let unixTimeAtCreation = currentUnixTime
+    private let unixTimeAtCreation: Double
     private let readTime: @Sendable () -> Duration
     private let sleepOfTest: @Sendable (_ until: Duration) async throws -> Void
     private let callOfTest: (@Sendable (_ at: Duration, @escaping @Sendable () -> Void) -> @Sendable () -> Void)?
@@ -43,6 +43,7 @@ public struct EngineClock: Clock {
         self.isReal = clock is ContinuousClock || clock is SuspendingClock || (clock as? EngineClock)?.isReal == true
         self.readTime = { origin.duration(to: clock.now) }
         self.sleepOfTest = { try await clock.sleep(until: origin.advanced(by: $0), tolerance: nil) }
+        self.unixTimeAtCreation = (clock as? any CallingClock)?.unixTime ?? currentUnixTime
         self.callOfTest = (clock as? any CallingClock).flatMap { Self.call(on: $0, since: origin) }
     }
 
@@ -116,6 +117,9 @@ public struct EngineClock: Clock {
 /// A test clock that can call a function at a deadline. The engine uses such calls for its own timers, so these timers
 /// do not count as tasks that sleep on the clock.
 package protocol CallingClock: Clock where Duration == Swift.Duration {
+    /// The date that the clock shows now. All engines with this clock agree on it.
+    var unixTime: Double { get }
+
     /// Calls `body` when the clock has reached `deadline`.
     ///
     /// - Returns: A function that prevents the call.
@@ -123,6 +127,8 @@ package protocol CallingClock: Clock where Duration == Swift.Duration {
 }
 
 extension EngineClock: CallingClock {
+    package var unixTime: Double { self.unixTime(at: self.elapsed) }
+
     package func call(at deadline: Instant, _ body: @escaping @Sendable () -> Void) -> @Sendable () -> Void {
         let call = self.call(at: deadline.offset, body)
         return { call.cancel() }

@@ -70,6 +70,7 @@ extension EngineMachine {
             throw .parkedPrefix(parked, above: name)
         }
         return switch request {
+        case .bounce where self.isPrefix(name): .bouncePrefix(name)
         case .park where self.isPrefix(name): .parkPrefix(name)
         case .resume where self.isPrefix(name) && self.scopes[name]?.isParked == true: .resumePrefix(name)
         default: .request(request, ids)

@@ -40,6 +40,9 @@ struct Schedule: Sendable {
 
     var delayedDue: Duration { self.due + self.jitter * self.share }
 
+    /// How long a round may take until its worker is degraded.
+    var patience: Duration { max(self.interval, .seconds(60)) }
+
     /// Adapts the schedule to a new worker.
     mutating func resume(with cadence: Cadence, now: Duration) {
         if self.lastRun != nil { self.due += cadence.interval - self.interval }
@@ -65,7 +68,8 @@ struct Schedule: Sendable {
     }
 }
 
-/// The rules for periodic workers. While such a worker is ready, its state's timer waits for the next round.
+/// The rules for periodic workers. While such a worker is ready, its state's timer waits for the next round, or for
+/// the time at which the current round has taken too long.
 extension EngineMachine {
     /// The schedule of an installed periodic manifold. Nil before its first start.
     func schedule(of id: ManifoldID) -> Schedule? {
@@ -73,6 +77,12 @@ extension EngineMachine {
     }
 
     mutating func awaitRounds(of id: ManifoldID, _ cadence: Cadence) {
+        var cadence: Cadence = cadence
+        if let stored = cadence.lastRun, stored > self.now + cadence.interval {
+            let problem: String = "ignores the time of its last round, which is \((stored - self.now).roughText) ahead"
+            self.report(.warning, id, reason: "\(problem); check the clocks, and the unit of the stored time")
+            cadence.lastRun = nil
+        }
         var schedule =
             self.schedule(of: id)
             ?? Schedule(
@@ -86,20 +96,25 @@ extension EngineMachine {
         self.keep(schedule, of: id, hasFailed: false)
     }
 
-    mutating func beginRound(of id: ManifoldID) {
-        guard self.state == .running else { return }
+    /// Begins the next round, or reports that the current one takes too long.
+    mutating func roundTimerFired(of id: ManifoldID) {
+        guard self.state == .running, let schedule = self.schedule(of: id) else { return }
+        guard schedule.roundBegan == nil else {
+            return self.setDegradation(of: id, to: "its round has not ended within \(schedule.patience.roughText)")
+        }
         self.schedules[self.nodes[id].name]?.roundBegan = self.now
+        self.setStateTimer(id, after: schedule.patience)
         self.actions.append(.beginRound(id))
     }
 
     mutating func roundEnded(of id: ManifoldID, _ failure: MachineFailure?) {
-        self.schedules[self.nodes[id].name]?.roundBegan = nil
-        guard var schedule = self.schedule(of: id) else { return }
+        // The round of an abandoned worker can end after its manifold was removed.
+        guard var schedule = self.schedules[self.nodes[id].name] else { return }
+        let wasLate: Bool = self.now - (schedule.roundBegan.take() ?? self.now) >= schedule.patience
+        self.schedules[self.nodes[id].name] = schedule
         guard let failure else {
-            if schedule.failuresInARow > 0 {
-                self.nodes[id].failures.forgetLatest()
-                self.setDegradation(of: id, to: nil)
-            }
+            if schedule.failuresInARow > 0 { self.nodes[id].failures.forgetLatest() }
+            if schedule.failuresInARow > 0 || wasLate { self.setDegradation(of: id, to: nil) }
             self.noteWork(of: id)
             schedule.succeed(now: self.now, random: self.random.nextUnit())
             return self.keep(schedule, of: id, hasFailed: false)
@@ -152,7 +167,7 @@ extension EngineMachine {
         if self.nodes[id].isReady { self.setStateTimer(id, after: schedule.nextRound - self.now) }
     }
 
-    /// Makes the worker that follows a bounce begin with a round.
+    /// Makes the worker that follows a bounce of its own name begin with a round.
     mutating func requestRound(of id: ManifoldID) {
         guard self.nodes[id].hasInstance || self.nodes[id].hold != nil, self.schedule(of: id) != nil else { return }
         self.schedules[self.nodes[id].name]?.isRequested = true

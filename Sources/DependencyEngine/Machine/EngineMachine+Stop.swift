@@ -155,8 +155,7 @@ extension EngineMachine {
     mutating func cancelAfterLoss(_ id: ManifoldID) {
         self.askToStop(id)
         guard case .stopping(_, let stop) = self.nodes[id].state, stop.progress == .requested else { return }
-        // A round gets no time to finish, so its cancellation is no fault of the worker.
-        if self.nodes[id].manifold?.form == .periodic { self.cancel(id) } else { self.cancelSlowStop(id) }
+        self.cancelSlowStop(id)
     }
 
     /// Calls `body` for each manifold whose worker uses the output of `id`.
@@ -231,6 +230,8 @@ extension EngineMachine {
 
     /// Cancels a worker that has not ended in time after it was asked to stop.
     mutating func cancelSlowStop(_ id: ManifoldID) {
+        // A cancelled round stays due, so this is a clean stop.
+        guard self.nodes[id].manifold?.form != .periodic else { return self.cancel(id) }
         self.report(.warning, id, reason: "is cancelled now", error: "it did not end in time after the request to stop")
         self.stopFailed(id, "it did not end in time and was cancelled")
         self.cancel(id)
@@ -419,7 +420,6 @@ extension EngineMachine {
     /// Restarts a manifold. The workers that use its output stop first. If the manifold has failed and waits for its
     /// next attempt, this attempt begins immediately. A parked manifold stays parked.
     mutating func bounce(_ id: ManifoldID) {
-        self.requestRound(of: id)
         switch self.nodes[id].hold {
         case .backingOff: self.setHold(id, nil)
         case .parkedByVerdict, .failedTooOften, .parkedOnRequest, nil: break

@@ -28,6 +28,7 @@ extension EngineMachine {
         case .shutdown(.graceful): self.shutDown(.graceful, because: "a shutdown was requested")
         case .shutdown(.cancelled): self.shutDown(.cancelled, because: "the task that runs it was cancelled")
         case .request(let request, let ids): for id in ids { self.transition(id, on: .request(request)) }
+        case .bouncePrefix(let prefix): for id in self.scopes.manifolds(under: prefix) { self.bounce(id) }
         case .parkPrefix(let prefix): self.park(prefix: prefix)
         case .resumePrefix(let prefix): self.resume(prefix: prefix)
         case .loanEnded(let id, wasAbandoned: false): self.endLoans(of: id)
@@ -35,6 +36,8 @@ extension EngineMachine {
         case .fail(let id, let failure): self.transition(id, on: .fail(failure))
         case .worker(let id, let generation, let message) where self.isCurrent(id, generation):
             self.transition(id, on: .worker(message))
+        case .worker(let id, let generation, .roundEnded(nil)) where generation == self.nodes[id].generation:
+            self.roundEnded(of: id, nil)
         case .worker(let id, let generation, .ended): self.abandonedInstanceEnded(id, generation: generation)
         case .worker(let id, let generation, .failed(let failure)):
             if self.nodes[id].abandonedCount > 0 { self.endIfFatal(id, failure) }
@@ -102,7 +105,9 @@ extension EngineMachine {
 
         // An operator's request changes whether the manifold may start. `bounce` and `park` also move a running
         // manifold to `stopping`.
-        case (_, .request(.bounce)): self.bounce(id)
+        case (_, .request(.bounce)):
+            self.requestRound(of: id)
+            self.bounce(id)
         case (_, .request(.park)): self.park(id)
         case (_, .request(.resume)): self.resumeWithInputs(id)
 
@@ -122,7 +127,7 @@ extension EngineMachine {
         case (_, .worker(.needsTime(let time))): self.nodes[id].extendedUntil = self.now + time
         case (.running, .worker(.degraded(let reason))): self.setDegradation(of: id, to: reason)
         case (.running(.ready), .worker(.awaitsRounds(let cadence))): self.awaitRounds(of: id, cadence)
-        case (.running(.ready), .timeout): self.beginRound(of: id)
+        case (.running(.ready), .timeout): self.roundTimerFired(of: id)
         case (_, .worker(.roundEnded(let failure))): self.roundEnded(of: id, failure)
         case (_, .worker(.warns(let problem))): self.report(.warning, id, reason: problem)
         case (_, .worker), (_, .fail): break

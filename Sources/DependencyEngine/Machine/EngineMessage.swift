@@ -8,6 +8,7 @@ package enum EngineMessage: Sendable {
     case timer(Duration)
     case shutdown(ShutdownKind)
     case request(OperatorRequest, [ManifoldID])
+    case bouncePrefix(String)
     case parkPrefix(String)
     case resumePrefix(String)
     /// A call of `Engine.withValue` no longer uses the output of this manifold.

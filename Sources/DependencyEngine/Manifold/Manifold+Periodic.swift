@@ -14,10 +14,11 @@ extension Manifold {
     /// ```
     ///
     /// Rounds never overlap, and missed rounds are skipped. The worker keeps the time of its next round when it
-    /// restarts, but `Engine.bounce(_:)` begins a round at once. If `work` throws an error, the worker is degraded, and
-    /// tries again as its `RestartPolicy` says.
+    /// restarts, but `Engine.bounce(_:)` with its own name begins a round at once. If `work` throws an error, the worker
+    /// is degraded, and tries again as its `RestartPolicy` says.
     ///
-    /// A stop lets the round finish within the worker's time to stop. The loss of a lease cancels the round at once.
+    /// A stop lets the round finish within the worker's time to stop, and then cancels it. The loss of a lease cancels
+    /// the round at once. **A round that is not finished must throw**, because one that returns has succeeded.
     ///
     /// - Parameters:
     ///   - name: The name of the manifold.
@@ -71,14 +72,16 @@ extension Manifold {
             isProbed: false,
             start: { values in
                 let received = (repeat try (each input).received(from: values))
-                var date: Date?
-                if let lastRun { date = try await lastRun(repeat each received) }
+                var (date, readsLastRun): (Date?, Bool) = (nil, false)
+                if let lastRun { (date, readsLastRun) = (try await lastRun(repeat each received), true) }
                 let cadence = Cadence(
                     interval: try interval.received(from: values),
                     jitter: jitter,
                     lastRun: date.map { values.worker.engine.clock.offset(ofUnixTime: $0.timeIntervalSince1970) }
                 )
-                let worker = PeriodicWorker(cadence: cadence) { try await work(repeat each received) }
+                let worker = PeriodicWorker(cadence: cadence, readsLastRun: readsLastRun) {
+                    try await work(repeat each received)
+                }
                 return StartedWorker(worker: worker, output: { TypedOutput(()) })
             }
         )
@@ -86,11 +89,14 @@ extension Manifold {
         return manifold
     }
 
-    /// Describes why the interval or the jitter of a periodic worker is not valid. They are its first two settings.
+    /// The interval of a periodic worker, which is its first setting.
+    var interval: Duration? { self.form == .periodic ? self.settings.first?.value as? Duration : nil }
+
+    /// Describes why the interval or the jitter of a periodic worker is not valid. The jitter is its second setting.
     var cadenceProblem: String? {
-        guard self.form == .periodic, let interval = self.settings.first?.value as? Duration,
-            let jitter = self.settings.dropFirst().first?.value as? Duration
-        else { return nil }
+        guard let interval = self.interval, let jitter = self.settings.dropFirst().first?.value as? Duration else {
+            return nil
+        }
         return Cadence(interval: interval, jitter: jitter).problem
     }
 }
@@ -98,6 +104,7 @@ extension Manifold {
 /// Does a round whenever the engine says so. `EngineMachine+Rounds.swift` has the rules.
 private struct PeriodicWorker: Worker {
     let cadence: Cadence
+    let readsLastRun: Bool
     let work: @Sendable () async throws -> Void
 
     func run(_ context: WorkerContext) async throws {
@@ -112,8 +119,9 @@ private struct PeriodicWorker: Worker {
     private func round(_ context: WorkerContext) async throws {
         do {
             try await self.work()
-            // A cancelled round can return early without an error. It stays due.
-            if !Task.isCancelled { context.send(.roundEnded(nil)) }
+            // After a cancellation, the user's storage knows better. So does the next holder of a lost lease.
+            if Task.isCancelled, self.readsLastRun || Permits.current.all.contains(where: \.isLost) { return }
+            context.send(.roundEnded(nil))
         } catch let error where Task.isCancelled {
             try ignoreAfterCancellation(error, classify: context.classify, logger: context.logger)
         } catch {

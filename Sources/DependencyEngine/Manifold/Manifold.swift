@@ -72,7 +72,8 @@ public struct Manifold: Sendable {
     package var deadlines = StopDeadlines()
     package var startDeadline: Duration?
     package var drainDeadline: Duration?
-    package var policy = RestartPolicy.standard
+    /// Nil unless the manifold was declared with `restart(_:)`.
+    package var declaredPolicy: RestartPolicy?
     /// The groups that the manifold is a member of. See `ResourceGroup`.
     package var groups: [GroupEdge] = []
     var classify: (@Sendable (any Error) -> Verdict?)?
@@ -127,9 +128,10 @@ public struct Manifold: Sendable {
     /// `.probed()` if the manifold was declared with `ready:`.
     public func readiness(_ readiness: Readiness) -> Manifold { self.with(\.readiness, readiness) }
 
-    /// Returns a copy with another restart policy. The default is `.standard`.
+    /// Returns a copy with another restart policy. The default is `.standard`. For a periodic worker, the default delay
+    /// is also at most the interval, or one second if that is longer.
     public func restart(_ policy: RestartPolicy) -> Manifold {
-        self.with(\.policy, policy)
+        self.with(\.declaredPolicy, policy)
     }
 
     /// Returns a copy with other time limits for stopping the worker.
@@ -246,6 +248,13 @@ extension Manifold {
     var prefix: String? { self.prefixes.last }
 
     package var isJob: Bool { self.form == .job }
+
+    package var policy: RestartPolicy {
+        if let declared = self.declaredPolicy { return declared }
+        var policy: RestartPolicy = .standard
+        if let interval = self.interval { policy.maximumDelay = min(max(interval, .seconds(1)), policy.maximumDelay) }
+        return policy
+    }
 
     /// Whether this is one of several copies of a program. They form a group, whose name is their prefix.
     var isCopy: Bool { self.isFromFile && !self.groups.isEmpty }

@@ -68,14 +68,15 @@ extension ManualClock {
         #expect(self.begins == [0, 60, 100, 330, 390])
     }
 
-    @Test("the stored last run sets the first round", arguments: [(-20.0, 40.0), (-500, 0), (1e30, 60), (-1e30, 0)])
+    @Test(
+        "the stored last run sets the first round",
+        arguments: [(-20.0, 40.0), (-500, 0), (59, 60), (61, 0), (1e30, 0), (-1e30, 0)]
+    )
     func storedRun(offset: Double, first: Double) async throws {
-        let stored = Date(timeIntervalSinceNow: offset)
+        let stored = Date(timeIntervalSince1970: self.clock.unixTime + offset)
         try await withEngine(self.worker(every: 60, lastRun: stored), clock: self.clock) { engine in
             try await self.clock.pass(seconds: 61)
-            // The engine has taken the date of its time zero a little later than this test.
-            let delay = Date().timeIntervalSince(stored) + offset
-            #expect(try abs(#require(self.begins.first) - first) <= (first == 40 ? delay : 0))
+            #expect(try abs(#require(self.begins.first) - first) < 0.01)
         }
     }
 
@@ -102,18 +103,87 @@ extension ManualClock {
         var schedule = Schedule(interval: .seconds(600), jitter: .seconds(600), due: .zero, share: 0.5)
         schedule.failuresInARow = 1
         schedule.resume(with: Cadence(interval: .seconds(600), jitter: .seconds(600)), now: .seconds(330))
-        #expect(schedule.nextRound == .seconds(330))
+        #expect(schedule.nextRound <= .seconds(330))
     }
 
-    @Test("a cancelled round stays due, even if it returns without an error")
-    func cancelledRound() async throws {
-        let graph = self.worker(every: 3_600) { if $0 == 1 { try? await self.clock.sleep(for: .seconds(999)) } }
-        try await withEngine(graph, clock: self.clock, failing: ["task"]) { engine in
+    @Test("a cancelled round that returns has succeeded, unless the storage knows better", arguments: [false, true])
+    func cancelledRound(readsLastRun: Bool) async throws {
+        let work: @Sendable (Int) async -> Void = { if $0 == 1 { try? await self.clock.sleep(for: .seconds(999)) } }
+        let plain = Manifold.periodic("task", every: .seconds(3_600), needs: self.database) { _ in
+            self.rounds.withLock { $0.append(self.clock.now.offset.inSeconds) }
+            await work(self.begins.count)
+        }
+        let graph = self.worker(every: 3_600, work: work)
+        try await withEngine(readsLastRun ? graph : graph.replacing(plain), clock: self.clock) { engine in
             try await self.clock.pass(seconds: 1)
             try await engine.bounce("database")
             try await self.clock.pass(seconds: 120)
         }
+        #expect(self.begins == (readsLastRun ? [0, 11] : [0]))
+    }
+
+    @Test("a round that the loss of its lease cancels stays due, even if it returns")
+    func lostRound() async throws {
+        let lease = TestLease(Journal())
+        let task = Manifold.periodic("task", every: .seconds(3_600), needs: .leader) { _ in
+            self.rounds.withLock { $0.append(self.clock.now.offset.inSeconds) }
+            if self.begins.count == 1 { try? await self.clock.sleep(for: .seconds(999)) }
+        }
+        try await withEngine([lease.manifold(), task], clock: self.clock) { engine in
+            try await self.clock.pass(seconds: 1)
+            lease.lose()
+            try await until(engine) { $0["task"]?.generation == 2 && $0["task"]?.state == .ready }
+            try await self.clock.pass(seconds: 1)
+        }
         #expect(self.begins.count == 2)
+    }
+
+    @Test("a round that outlasts its interval and a minute degrades the worker", arguments: [(10, 60), (100, 100)])
+    func hangingRound(interval: Int, limit: Int) async throws {
+        let graph = self.worker(every: interval) { if $0 == 1 { try await self.clock.sleep(for: .seconds(150)) } }
+        try await withEngine(graph, clock: self.clock) { engine in
+            try await self.clock.pass(seconds: Double(limit - 1))
+            #expect(await engine.report()["task"]?.degraded == nil)
+            try await self.clock.pass(seconds: 2)
+            #expect(await engine.report()["task"]?.degraded?.hasPrefix("its round has not ended within 1m") == true)
+            try await self.clock.pass(seconds: 90)
+            #expect(await engine.report()["task"]?.degraded == nil)
+        }
+    }
+
+    @Test("a shutdown that cancels a round is clean")
+    func shutdownInRound() async throws {
+        let graph = self.worker { _ in try await self.clock.sleep(for: .seconds(999)) }
+        let engine = Engine(clock: self.clock)
+        try await engine.install(graph)
+        async let end: Void = engine.run()
+        try await self.clock.sleepers(atLeast: 1)
+        engine.shutdown()
+        try await until(engine) { $0["task"]?.state == .stopping }
+        try await self.clock.pass(seconds: 11)
+        try await end
+        #expect(self.begins == [0])
+    }
+
+    @Test("engines on one test clock agree on the date of the last round")
+    func sharedClock() async throws {
+        let origin = Date(timeIntervalSince1970: self.clock.unixTime)
+        let task = Manifold.periodic("task", every: .seconds(100)) {
+            self.rounds.withLock { $0.append(self.clock.now.offset.inSeconds.rounded()) }
+        } lastRun: {
+            self.begins.last.map { origin + $0 }
+        }
+        for _ in 0..<5 {
+            try await withEngine([task], clock: self.clock) { _ in try await self.clock.pass(seconds: 70) }
+        }
+        #expect(self.begins == [0, 100, 200, 300])
+    }
+
+    @Test("the default delay is at most the interval, or a second", arguments: [(0.1, 1.0), (5, 5), (900, 60)])
+    func defaultDelay(interval: Double, longest: Double) {
+        let task = Manifold.periodic("task", every: .seconds(interval)) {}
+        #expect(task.policy.maximumDelay == .seconds(longest))
+        #expect(task.restart(.standard).policy == .standard)
     }
 
     @Test(

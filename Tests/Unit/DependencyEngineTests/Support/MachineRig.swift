@@ -159,7 +159,7 @@ func declare(
     groupType: any Sendable.Type = Void.self,
     outputType: any Sendable.Type = Void.self,
     readiness: Readiness = .started,
-    policy: RestartPolicy = .standard,
+    policy: RestartPolicy? = nil,
     deadlines: StopDeadlines = StopDeadlines(),
     startDeadline: Duration? = nil,
     draining: Duration? = nil,
@@ -184,7 +184,7 @@ func declare(
         deadlines: deadlines,
         startDeadline: startDeadline,
         drainDeadline: draining,
-        policy: policy,
+        declaredPolicy: policy,
         groups: joins.map { GroupEdge(group: $0, valueType: groupType, site: site) },
         form: isJob ? .job : .worker,
         hasProbe: readiness != .started && !readiness.isSignalled
