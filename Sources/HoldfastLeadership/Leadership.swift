@@ -19,10 +19,9 @@ extension Manifold {
     /// the grace period, **the engine ends the process**. Pass `fencedByToken: true` only if all storage that these
     /// workers change rejects old fencing tokens. The engine then lets the lease expire, and the process continues.
     ///
-    /// To step down, call `HeldLease.release()` on the value. The tenure then ends in the same order. The leader also
-    /// steps down if all workers that need the lease have been failing for one duration of the lease, or if their
-    /// restart policies have parked them all. List in `needs:` what those workers need, so that a host without it does
-    /// not campaign.
+    /// The manifold campaigns only while a worker that needs it may start. It steps down after one duration of the
+    /// lease without work, or at once if all those workers are parked. To step down yourself, call
+    /// `HeldLease.release()` on the value. The tenure then ends in the same order as after a loss.
     ///
     /// While another program leads, the manifold waits and counts as healthy, and `Engine.why` names the leader.
     public static func leadership<each I: Input>(

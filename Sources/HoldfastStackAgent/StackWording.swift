@@ -46,7 +46,7 @@ struct StackWording: AgentWording {
         case .parked: "on request"
         case .uninstalled: "it is no longer declared"
         case .shutdown: "the stack stops"
-        case .inputRedeclared, .optionalInputsChanged, .failed, .startTooSlow, .readyTooSlow: nil
+        case .inputRedeclared, .optionalInputsChanged, .failed, .startTooSlow, .readyTooSlow, .withoutWork: nil
         }
     }
 

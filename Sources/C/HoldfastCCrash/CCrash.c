@@ -94,6 +94,8 @@ void holdfast_crash_process(const char *problem) {
     /* A disk that hangs must not delay the exit. */
     signal(SIGALRM, exit_with_failure);
     setitimer(ITIMER_REAL, &(struct itimerval){.it_value.tv_usec = 200000}, NULL);
+    /* The cause can be an outage of the lease's store, so this must not count towards a quarantine. */
+    record_path = NULL;
     report(SIGABRT, problem);
     _exit(1);
 }

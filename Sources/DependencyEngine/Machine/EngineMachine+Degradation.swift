@@ -12,6 +12,8 @@ extension EngineMachine {
         if let reason = self.degradation(of: id) { self.report(.degraded, id, reason: reason) }
     }
 
-    /// Why a ready worker is degraded. Nil if it is not degraded, or not ready.
-    func degradation(of id: ManifoldID) -> String? { self.nodes[id].isReady ? self.nodes[id].degradation : nil }
+    /// Why a ready worker is degraded, or why a leadership does not campaign. Nil for any other manifold.
+    func degradation(of id: ManifoldID) -> String? {
+        self.nodes[id].isReady ? self.nodes[id].degradation : self.abstention(of: id).map(self.text(ofAbstention:))
+    }
 }

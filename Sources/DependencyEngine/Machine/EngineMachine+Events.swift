@@ -62,7 +62,7 @@ extension EngineMachine {
         willRetry: Bool = false
     ) {
         let generation = self.nodes[id].generation
-        self.leaderChecks.noteChange(now: self.now)
+        self.leaderChecks.check(at: self.now)
         if kind.isTransition {
             self.history.record(
                 .init(at: self.now, manifold: id, generation: generation, kind: kind, willRetry: willRetry)
@@ -139,6 +139,7 @@ extension EngineMachine {
         case .startTooSlow: "its start took too long"
         case .readyTooSlow: "it was not ready in time"
         case .parked: self.wording.parkedText
+        case .withoutWork: "no worker that needs it can start"
         case .uninstalled: "uninstalled"
         case .replaced: "replaced by another declaration"
         case .shutdown: "the engine shuts down"

@@ -2,7 +2,7 @@ import HoldfastUtilities
 
 extension EngineMachine {
     /// How many restarts in a row a worker can request at short intervals before the engine begins to delay them.
-    private static let immediateBounces = 5
+    static let immediateBounces = 5
     /// The time within which a worker's next restart request counts as quickly repeated. If twice the last restart
     /// delay is longer, that time applies instead.
     private static let shortInterval = Duration.seconds(10)
@@ -12,6 +12,7 @@ extension EngineMachine {
     /// - Parameter readySince: When the worker became ready, or nil if it never was.
     mutating func handleExit(_ id: ManifoldID, _ failure: MachineFailure, readySince: Duration?) {
         self.nodes[id].endReason = failure.message
+        self.nodes[id].restartsWithLease = false
         let message = failure.message
         if failure.isError, readySince != nil { self.stopFailed(id, message) }
         switch failure.kind {

@@ -115,6 +115,9 @@ extension EngineMachine {
             self.addInput(MachineNode.Input(provider: provider, kind: edge.kind), to: id)
         }
         self.nodes[id].manifold = manifold
+        if manifold.form == .permit { self.leaderChecks.leaderships.insert(id) }
+        // A new declaration is a repair, unless each tenure installs it again.
+        if self.nodes[id].restartsWithLease, manifold.tenures.isEmpty { self.repair(id) }
         if let prefix = manifold.name.parentPrefix { self.scopes.change(prefix) { $0.members.insert(id) } }
         self.joinGroups(id, manifold, isReplacement: isReplacement)
         self.checkForMissingNames(of: id)
@@ -135,6 +138,7 @@ extension EngineMachine {
         self.leaveGroups(id)
         if let prefix = self.nodes[id].name.parentPrefix { self.scopes.change(prefix) { $0.members.remove(id) } }
         self.parkReasons[id] = nil
+        self.leaderChecks.leaderships.remove(id)
         self.removedIDs.append(id)
         self.actions.append(.obstacle(id))
         for index in self.nodes[id].inputs.indices.reversed() { self.removeInput(index, of: id) }
@@ -144,6 +148,7 @@ extension EngineMachine {
         bare.dependents = old.dependents
         bare.deferredDependents = old.deferredDependents
         bare.userCount = old.userCount
+        bare.restartsWithLease = old.restartsWithLease
         (bare.loanCount, bare.loanTimer, bare.areLoansCancelled) = (old.loanCount, old.loanTimer, old.areLoansCancelled)
         // Keep the generation, the counter that identifies each worker of this name. If it began at 0 again, a late
         // message from an old worker could be mistaken for a message from a new worker.

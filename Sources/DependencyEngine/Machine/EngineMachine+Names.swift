@@ -223,8 +223,9 @@ extension EngineMachine {
     private func restartingInputs(of id: ManifoldID) -> [MachineNode.Input] {
         if self.nodes[id].isReady { return [] }
         return switch self.nodes[id].hold {
-        case .parkedByVerdict: self.nodes[id].inputs
-        case .failedTooOften: self.nodes[id].inputs.filter { $0.kind != .deferred }
+        case .parkedByVerdict: self.nodes[id].inputs.filter { !self.returnsLease($0.provider, to: id) }
+        case .failedTooOften:
+            self.nodes[id].inputs.filter { $0.kind != .deferred && !self.returnsLease($0.provider, to: id) }
         case .backingOff, .parkedOnRequest, nil: self.nodes[id].inputs.filter { $0.kind.isRequiredAtStart }
         }
     }
@@ -238,6 +239,7 @@ extension EngineMachine {
         // This manifold will soon be replaced, so its old inputs do not matter. The inputs of the new declaration are
         // checked when that is installed.
         if self.nodes[id].isBeingRemoved { return nil }
+        if self.abstention(of: id)?.trouble == .parked { return id }
         func inputObstacle(_ input: MachineNode.Input) -> ManifoldID? {
             guard let obstacle = known[input.provider] else { return input.provider }
             return obstacle

@@ -57,6 +57,7 @@ extension EngineMachine {
         }
         let wasParked = self.nodes[id].hold != nil && self.nodes[id].retryAt == nil
         self.setHold(id, nil)
+        self.endDelay(of: id)
         if !self.nodes[id].isRunning { self.nodes[id].failures.forgetLatest() }
         self.nodes[id].hasOwnPark = false
         self.parkReasons[id] = nil

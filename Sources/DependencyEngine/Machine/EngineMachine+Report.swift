@@ -181,6 +181,7 @@ extension EngineMachine {
         if !missing.isEmpty {
             return "waits for " + missing.map { self.nodes[$0.provider].name }.abbreviated()
         }
+        if let abstention = self.degradation(of: id) { return abstention }
         if self.nodes[id].waitsForAbandoned { return "waits for its previous \(self.wording.nouns.worker) to end" }
         if self.nodes[id].userCount > 0 || self.nodes[id].loanCount > 0 { return self.waitingForUsersText(id) }
         if self.waitsForFirstStarts(id) { return "waits a few seconds for the start of the outermost workers" }

@@ -51,10 +51,15 @@ struct Schedule: Sendable {
         if let stored = cadence.lastRun.map({ min($0, now) }), self.lastRun.map({ stored > $0 + .seconds(1) }) ?? true {
             (self.lastRun, self.due, self.failuresInARow) = (stored, stored + self.interval, 0)
         }
-        if exchange(&self.isRequested, with: false) { (self.due, self.share, self.notBefore) = (now, 0, now) }
+        if exchange(&self.isRequested, with: false) { (self.due, self.share) = (now, 0) }
         // After a long pause, count the intervals from now. Otherwise, a second round could follow at once.
         if self.delayedDue < now { self.due = now }
-        self.nextRound = max(self.failuresInARow > 0 ? now : self.delayedDue, self.notBefore)
+        self.nextRound = max(self.failuresInARow > 0 ? self.nextRound : self.delayedDue, self.notBefore)
+    }
+
+    /// Lets the next worker repeat a failed round at once, unless its error has asked for the delay.
+    mutating func endDelay(now: Duration) {
+        if self.failuresInARow > 0 { self.nextRound = max(now, self.notBefore) }
     }
 
     /// Moves to the first round that has not been missed.

@@ -15,7 +15,7 @@ extension EngineMachine {
 
     /// Whether a manifold is starting or restarting, and needs only time to become ready.
     private func isRestarting(_ id: ManifoldID) -> Bool {
-        guard !self.nodes[id].isReady, self.nodes[id].hold == nil, !self.nodes[id].waitsForAbandoned else {
+        guard !self.nodes[id].isReady, self.nodes[id].hold == nil, !self.nodes[id].isBlocked else {
             return false
         }
         if self.nodes[id].isOff || self.nodes[id].isStandby || self.nodes[id].inputs.contains(where: \.isAwaited) {

@@ -16,6 +16,7 @@ extension EngineMachine {
             return
         }
         guard !self.repeatedJobs.isDelayed(id), !self.requiresEmptyGroup(id) else { return }
+        if self.nodes[id].isLeadership, !self.decideCampaign(of: id) { return }
         let shouldSettle = self.mustFinishSettleWindow(id) || self.delayingInput(of: id, includingExpected: true) != nil
         if shouldSettle, !hasSettled { self.beginSettling(id) } else { self.start(id) }
     }
@@ -179,7 +180,7 @@ extension EngineMachine {
         guard let provider = self.ids[name], !self.nodes[provider].isPublished,
             let index = self.nodes[id].inputs.firstIndex(where: { $0.provider == provider && $0.kind == .deferred })
         else { return }
-        self.nodes[id].inputs[index].isAwaited = true
+        self.changeNode(id) { $0.inputs[index].isAwaited = true }
         self.startDelayedDependents(id)
     }
 
@@ -188,22 +189,12 @@ extension EngineMachine {
     }
 
     /// Called when an input of a manifold has become ready. If the manifold is down, this method starts it if possible,
-    /// even if it had failed before. It does not start a manifold that was parked on request, or whose restart delay
-    /// must not end early (`isFixed`). If the manifold is running and the input is optional, `settleWindowEnded`
-    /// restarts it a short time later.
+    /// even if it had failed before; see `repair`. If the manifold is running and the input is optional,
+    /// `settleWindowEnded` restarts it a short time later.
     private mutating func inputBecameReady(_ dependent: MachineNode.Dependent) {
-        let id = dependent.manifold
-        // Allow the manifold to start again, but do not reset the number of failures. Otherwise, the delay between
-        // attempts would never grow for a manifold whose input restarts often.
-        switch self.nodes[id].hold {
-        case .parkedOnRequest, .backingOff(_, isFixed: true), nil: break
-        case .backingOff, .parkedByVerdict, .failedTooOften: self.setHold(id, nil)
-        }
-        if self.nodes[id].inputs[dependent.input].kind == .optional, self.nodes[id].hasInstance {
-            guard self.nodes[id].isRunning else { return }
-            self.optionalInputBecameReady(self.nodes[id].inputs[dependent.input], of: id)
-        } else {
-            self.startIfPossible(id)
-        }
+        let (id, input) = (dependent.manifold, self.nodes[dependent.manifold].inputs[dependent.input])
+        guard input.kind == .optional || !self.nodes[id].isRunning else { return }
+        if !self.returnsLease(input.provider, to: id) { self.repair(id) }
+        if self.nodes[id].isRunning { self.optionalInputBecameReady(input, of: id) } else { self.startIfPossible(id) }
     }
 }

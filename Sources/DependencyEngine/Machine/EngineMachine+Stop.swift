@@ -15,6 +15,7 @@ extension EngineMachine {
     mutating func beginStop(_ id: ManifoldID, in phase: MachineNode.Phase, _ reason: StopReason, isStuck: Bool = false)
     {
         self.endSettling(id)
+        self.noteCause(ofStop: id, reason)
         self.nodes[id].stopError = nil
         self.nodes[id].changeBegan = self.now
         // If the worker has not become ready, no other worker can be using it. Its stop is then marked as urgent, so
@@ -347,7 +348,9 @@ extension EngineMachine {
 
     private mutating func stoppedInstanceEnded(_ id: ManifoldID) {
         let readySince = self.nodes[id].readySince
-        if !self.nodes[id].failures.isForgotten, self.isHealthy(id, readySince: readySince, now: self.now) {
+        if !self.nodes[id].failures.isForgotten, self.isHealthy(id, readySince: readySince, now: self.now),
+            self.schedule(of: id)?.failuresInARow ?? 0 == 0
+        {
             self.nodes[id].failures.forgetLatest()
         }
         let unusedProviders = self.releaseInstance(id)
@@ -420,11 +423,8 @@ extension EngineMachine {
     /// Restarts a manifold. The workers that use its output stop first. If the manifold has failed and waits for its
     /// next attempt, this attempt begins immediately. A parked manifold stays parked.
     mutating func bounce(_ id: ManifoldID) {
-        switch self.nodes[id].hold {
-        case .backingOff: self.setHold(id, nil)
-        case .parkedByVerdict, .failedTooOften, .parkedOnRequest, nil: break
-        }
         self.requestStop(id, .bounceRequested)
+        self.endDelay(of: id)
         self.startIfPossible(id)
     }
 

@@ -45,7 +45,7 @@ extension EngineMachine {
         guard let tenure = self.nodes[id].ownTenure.take().flatMap({ self.tenures.removeValue(forKey: $0) }) else {
             return
         }
-        self.leaderChecks.leaders[id] = nil
+        self.leaderChecks.holders[id] = nil
         for job in tenure.jobs.sorted() {
             self.requestStop(job, self.state == .running ? .inputStopped(id) : .shutdown)
             if self.nodes[job].isManualJob { self.waitForRequest(job) }

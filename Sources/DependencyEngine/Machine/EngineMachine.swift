@@ -128,6 +128,7 @@ package struct EngineMachine: Sendable {
         let (hasInstance, isMoving) = (self.nodes[id].hasInstance, self.nodes[id].isMoving)
         if hasInstance != hadInstance { self.instanceCount += hasInstance ? 1 : -1 }
         if isMoving != wasMoving { self.movingCount += isMoving ? 1 : -1 }
+        self.leaderChecks.check(at: self.now)
     }
 
     /// Moves a manifold to another state, and cancels the timer of the previous state.

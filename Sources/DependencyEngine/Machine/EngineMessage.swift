@@ -62,7 +62,7 @@ package enum WorkerMessage: Sendable {
     indirect case needsTime(Duration)
     /// The worker sets the longest time between two of its heartbeats; see `WorkerContext.expectHeartbeats(within:)`.
     indirect case heartbeatLimit(Duration)
-    /// The holder of a permit must step down if all workers that need it fail for this time.
+    /// The holder of a permit must step down if none of the workers that need it works for this time.
     indirect case stepsDown(after: Duration)
     /// A periodic worker has started.
     indirect case awaitsRounds(Cadence)

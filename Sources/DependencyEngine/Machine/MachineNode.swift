@@ -127,6 +127,10 @@ package struct MachineNode: Sendable {
     var hasHeldPermit = false
     /// Whether the latest worker gives up its permit because the work under it has failed.
     var hasSteppedDown = false
+    /// Whether this leadership has not campaigned at its last opportunity, because it had no work.
+    var isAbstaining = false
+    /// Whether the manifold was last made to stop only by the end of a leadership's tenure.
+    var restartsWithLease = false
     /// Whether the manifold is removed or replaced as soon as its worker has ended.
     var isBeingRemoved = false
     /// Whether the manifold was parked individually, and not only through its prefix. If so, it stays parked when the
@@ -221,6 +225,7 @@ package enum StopReason: Sendable, Hashable {
     case startTooSlow
     case readyTooSlow
     case parked
+    case withoutWork
     case uninstalled
     case replaced
     case shutdown
@@ -265,6 +270,10 @@ extension MachineNode {
     var isStopping: Bool { if case .stopping = self.state { true } else { false } }
     var isManualJob: Bool { self.manifold?.isManualJob == true }
     var isJob: Bool { self.manifold?.isJob == true }
+    var isLeadership: Bool { self.manifold?.form == .permit }
+
+    /// Whether the manifold stays down for an unknown time, although it has no `Hold`.
+    var isBlocked: Bool { self.waitsForAbandoned || self.isAbstaining }
 
     var endsWithPermit: Bool { if case .stopping(_, let stop) = self.state { stop.endsWithPermit } else { false } }
 
@@ -321,7 +330,7 @@ extension MachineNode {
     /// keeps it down.
     var isExpected: Bool {
         self.manifold != nil && !self.isReady && !self.isBeingRemoved && self.hold == nil && !self.isOff
-            && !self.waitsForAbandoned
+            && !self.isBlocked
     }
 
     var isOff: Bool { self.offReason != nil }

@@ -2,8 +2,8 @@
 ///
 /// After the first failure, the engine waits for `firstDelay` before it starts the manifold again. Each further failure
 /// multiplies the delay by `factor`, up to `maximumDelay`. `jitter` changes the delays at random. A delay ends early if
-/// a required or optional input of the manifold becomes ready. But a delay that the manifold has asked for with
-/// `Verdict.retry(after:because:)`, or that follows repeated bounces, never ends early.
+/// a required or optional input of the manifold becomes ready, unless only its lease has returned. But a delay that
+/// the manifold has asked for with `Verdict.retry(after:because:)`, or that follows repeated bounces, never ends early.
 ///
 /// By default, the engine tries again for as long as the process runs, at least once a minute. To limit the number of
 /// failures, set `budget`. `Engine.install` throws an error if a value of the policy is not valid.

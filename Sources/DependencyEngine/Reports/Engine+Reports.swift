@@ -48,9 +48,24 @@ extension EngineRunner {
         )
     }
 
-    /// The workers that were parked on request or by a quarantine.
+    /// The workers that were parked on request or by a quarantine, and the leaderships whose workers are all parked.
     package var parkedWorkers: Set<String> {
-        Set(self.machine.nodes.filter { $0.hold == .parkedOnRequest }.map(\.name))
+        let ids: [ManifoldID] = self.machine.nodes.indices.filter {
+            self.machine.nodes[$0].hold == .parkedOnRequest || self.machine.abstention(of: $0)?.trouble == .parked
+        }
+        return Set(ids.map { self.machine.nodes[$0].name })
+    }
+
+    /// The leaderships that wait until one of their workers may start, and the workers that stop with them.
+    package var delayedLeaderWork: Set<String> {
+        let nodes: [MachineNode] = self.machine.nodes
+        let leaderships: [ManifoldID] = self.machine.leaderChecks.leaderships.filter { id in
+            if let survey = self.machine.abstention(of: id) { return survey.trouble != .parked }
+            if case .stopping(_, let stop) = nodes[id].state, stop.reason == .withoutWork { return true }
+            return nodes[id].hasSteppedDown && (nodes[id].isStopping || nodes[id].retryAt != nil)
+        }
+        guard !leaderships.isEmpty else { return [] }
+        return Set(leaderships.map { nodes[$0].name } + nodes.filter(\.endsWithPermit).map(\.name))
     }
 
     /// The workers that were asked to stop, and have not ended yet.
@@ -69,12 +84,14 @@ extension EngineRunner {
         self.machine.nodes.lazy.filter { $0.isStandby && !$0.isOff && $0.isRunning }.map(\.name).min()
     }
 
-    /// The leaderships that wait for their store or end a tenure, and the workers that stop with them. Empty unless the
-    /// engine has other work: a ready worker that needs no lease, and that no other worker has as an input.
+    /// The leaderships that wait for their store, end a tenure or have no work, and the workers that stop with them.
+    /// Empty unless the engine has other work: a ready worker that needs no lease, and that no other worker has as an
+    /// input.
     package var interruptedLeaderWork: (leaderships: Set<String>, stopping: Set<String>) {
         let nodes = self.machine.nodes
         let leaderships = nodes.filter { node in
-            guard node.manifold?.form == .permit, !node.isReady, !node.isOff, !node.hasSteppedDown else { return false }
+            guard node.isLeadership, !node.isReady, !node.isOff else { return false }
+            if node.isAbstaining, node.mayStart { return true }
             return node.hasInstance
                 ? node.isRunning || node.endsWithPermit : node.retryAt != nil && node.failures.inARow == 0
         }

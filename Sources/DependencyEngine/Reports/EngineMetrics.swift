@@ -104,7 +104,7 @@ struct EngineMetrics {
         }
         let previous = handles.state.state
         handles.state.apply(event.kind, willRetry: event.retryIn != nil)
-        if event.kind == .recovered || handles.state.state != .ready {
+        if event.kind == .recovered || event.kind.isTransition && handles.state.state != .ready {
             handles.degraded?.set(0)
         }
         if handles.state.state != previous { handles.states[previous]?.set(0) }

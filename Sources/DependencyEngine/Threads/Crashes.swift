@@ -21,7 +21,7 @@ package func attributingCrashes<Result>(to worker: String, _ body: () -> Result)
     }
 }
 
-/// Ends the process at once, and records this as a crash of `worker`.
+/// Ends the process at once, and names `worker` in the log. This does not count towards a quarantine.
 func crashProcess(because problem: String, worker: String?) -> Never {
     attributingCrashes(to: worker ?? "") { () -> Never in holdfast_crash_process(problem) }
 }

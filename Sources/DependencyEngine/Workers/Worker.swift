@@ -262,7 +262,7 @@ extension WorkerContext {
         self.send(.requestsBounce(reason))
     }
 
-    /// Makes the holder of a permit step down if all workers that need it fail for this time.
+    /// Makes the holder of a permit step down if none of the workers that need it works for this time.
     package func stepDownWithoutWork(after patience: Duration) { self.send(.stepsDown(after: patience)) }
 
     /// Reports that a `StandbyWorker` has finished waiting. The engine then begins to check whether the worker is

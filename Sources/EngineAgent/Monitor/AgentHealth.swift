@@ -81,9 +81,10 @@ extension EngineRunner {
         justStarted.subtract(spare)
         // An outage of the cluster must not take an agent out of its load balancer while it has other work.
         let (leaderships, stopping) = self.interruptedLeaderWork
-        let interrupted =
-            leaderships.isEmpty
-            ? [] : report.addingWaiters(to: leaderships.union(stopping)).subtracting(named ?? [])
+        let delayed: Set<String> = report.addingWaiters(to: self.delayedLeaderWork)
+        let interrupted = delayed.union(
+            leaderships.isEmpty ? [] : report.addingWaiters(to: leaderships.union(stopping)).subtracting(named ?? [])
+        )
         let working = ready.union(standby).union(spare).union(interrupted).union(Set(pausing).subtracting(own))
             .subtracting(blocked)
         let (missing, recent) = (
@@ -101,7 +102,7 @@ extension EngineRunner {
         )
         if !standby.isEmpty { health.summary += ", \(standby.count) on standby" }
         let degraded = listed.filter { $0.degraded != nil }
-        let degradedCount = degraded.count + leaderships.count
+        let degradedCount = leaderships.union(degraded.map(\.name)).count
         if degradedCount > 0 { health.summary += ", \(degradedCount) degraded" }
         let failing = installed.first {
             $0.isFailing && !standby.contains($0.name) || $0.abandoned > 0 || $0.state == .parked

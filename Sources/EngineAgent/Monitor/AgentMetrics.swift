@@ -12,7 +12,7 @@ package struct AgentMetrics: Sendable {
         "engine_bounces": "Restarts of a worker without a failure.",
         "engine_abandoned": "Instances of a worker that did not stop in time.",
         "engine_state": "1 for the current state of a worker, 0 for its previous states.",
-        "engine_degraded": "1 while a worker reports that it is degraded, 0 afterwards.",
+        "engine_degraded": "1 while a worker is degraded, 0 afterwards.",
         "engine_last_success_timestamp_seconds": "When a periodic worker last succeeded, or 0 if that is unknown.",
         "engine_start_seconds": "The time that a worker's start function took.",
         "engine_ready_seconds": "The time from calling a worker's start function until the worker was ready.",

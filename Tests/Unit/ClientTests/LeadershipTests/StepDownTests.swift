@@ -19,7 +19,7 @@ import Testing
             try await clock.pass(.seconds(29), patience: .seconds(300))
             #expect(held.isSafe)
             try await clock.pass(.seconds(3), patience: .seconds(300))
-            try await until(engine) { $0[self.leader]?.standby == true }
+            try await until(engine) { $0[self.leader]?.state != .ready && $0[self.leader]?.state != .stopping }
             #expect(!held.isSafe)
         }
     }

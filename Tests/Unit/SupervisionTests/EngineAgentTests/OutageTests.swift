@@ -41,3 +41,27 @@ func outage(other: String, essential: [String]?, isHealthy: Bool) async throws {
         #expect(health.cause?.worker == "leader")
     }
 }
+
+@Test(
+    "a leadership without work is degraded, and is unhealthy only if its workers are parked and there is no other work",
+    .timeLimit(.minutes(1)),
+    arguments: [(false, false, true), (true, true, true), (true, false, false)]
+)
+func leadershipWithoutWork(isParked: Bool, hasServer: Bool, isHealthy: Bool) async throws {
+    let (leader, input) = (Resource<Void>("leader"), Resource<Void>("input"))
+    let verdict: Verdict = isParked ? .park("no") : .retry(after: .seconds(3_600), because: ConfigurationError("no"))
+    let graph = Graph {
+        Manifold(leader) { BlockedLeadership() }.readiness(.signalled).with(\.form, .permit)
+        Manifold.job(input) { () -> Void in throw verdict }.quarantinable()
+        Manifold.job("task", needs: leader, input) { _, _ in }.quarantinable()
+        if hasServer { Manifold.constant(Resource<Void>("server"), ()) }
+    }
+    try await withEngine(graph, failing: ["input"]) { engine in
+        try await until(engine) { report in
+            report["leader"]?.degraded != nil && report["input"]?.hasInstance == false
+                && (!hasServer || report["server"]?.state == .ready)
+        }
+        let health = await engine.runner.health(engine.report(), HealthRules(essential: nil))
+        #expect(health.isHealthy == isHealthy && health.isReady && health.summary.contains("1 degraded"))
+    }
+}

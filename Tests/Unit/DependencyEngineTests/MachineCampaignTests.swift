@@ -2,15 +2,21 @@ import Testing
 
 @testable import DependencyEngine
 
-@Suite struct MachineStepDownTests {
+@Suite struct MachineCampaignTests {
+    private let leader = declare("leader", readiness: .signalled).with(\.form, .permit)
+
     /// Returns a machine in which `leader` holds a lease of 30 s.
     private func leading(_ workers: Manifold...) throws -> MachineRig {
-        var rig = try MachineRig([declare("leader", readiness: .signalled)] + workers)
+        var rig = try MachineRig([self.leader] + workers)
+        self.win(&rig)
+        return rig
+    }
+
+    private func win(_ rig: inout MachineRig) {
         rig.started("leader")
         rig.send(.holdsPermit, from: "leader")
         rig.signalReady("leader")
         rig.send(.stepsDown(after: .seconds(30)), from: "leader")
-        return rig
     }
 
     private func worker(_ name: String, needs: [String] = ["leader"], budget: Int? = nil, isJob: Bool = false)
@@ -49,7 +55,11 @@ import Testing
         #expect(self.fail(name, in: &rig) == 30)
         #expect(rig.machine.stopFollowsFailure(rig.id("leader")))
         rig.ended("takeover", "leader")
-        #expect(rig.state("leader") == .starting)
+        #expect(rig.report["leader"]?.degraded?.hasSuffix("can start; \(name): broken") == true)
+        rig.advance(.seconds(1))
+        if name == "database" { rig.started("database") }
+        rig.advance(.zero)
+        #expect(rig.state("leader") == .starting && rig.report["leader"]?.degraded == nil)
     }
 
     @Test("a working tenant, an operator's park, or the lack of workers keeps the lease", arguments: 0...2)
@@ -103,7 +113,7 @@ import Testing
         #expect(self.fail("scheduler", in: &rig) == 1)
         rig.ended("leader")
         rig.advance(.seconds(3_600))
-        #expect(rig.report["leader"]?.reason?.hasSuffix("parked after their failures: scheduler") == true)
+        #expect(rig.report["leader"]?.reason?.hasSuffix("can start; scheduler: broken") == true)
         if remedy == 0 {
             rig.send(.request(.resume, rig.id("scheduler")))
         } else {
@@ -111,6 +121,90 @@ import Testing
         }
         rig.advance(.zero)
         #expect(rig.state("leader") == .starting)
+    }
+
+    @Test("a quarantine and a verdict count like the park of a policy, and a ready value does not hide them")
+    func otherParks() throws {
+        var rig = try self.leading(
+            self.worker("client").with(\.form, .value),
+            self.worker("plugin").with(\.parkReason, "quarantined"),
+            self.worker("mailer", needs: ["client"])
+        )
+        rig.started("client")
+        rig.ended("mailer", error: Verdict.park("no password"))
+        rig.advance(.zero)
+        rig.ended("client", "leader")
+        #expect(rig.state("leader") == .waiting && rig.machine.obstacle(to: rig.id("leader")) != nil)
+    }
+
+    @Test("an operator's park ends a campaign, and the worker's resumption begins another")
+    func parkedStandby() throws {
+        var rig = try MachineRig([self.leader, self.worker("scheduler")])
+        rig.send(.standby, from: "leader")
+        rig.send(.request(.park, rig.id("scheduler")))
+        rig.advance(.zero)
+        rig.ended("leader")
+        #expect(rig.state("leader") == .waiting)
+        rig.send(.request(.resume, rig.id("scheduler")))
+        rig.advance(.zero)
+        #expect(rig.state("leader") == .starting)
+    }
+
+    @Test("a host campaigns without a missing input only if a covered job may install it", arguments: [false, true])
+    func missingInput(canInstall: Bool) throws {
+        let job = self.worker("setup", isJob: true).with(\.needsEngine, canInstall)
+        let rig = try MachineRig([self.leader, job, self.worker("scheduler", needs: ["leader", "database"])])
+        #expect(rig.state("leader") == (canInstall ? .starting : .waiting))
+    }
+
+    @Test("among jobs, one that was done does not make the host campaign for one that is parked")
+    func onlyJobs() throws {
+        var rig = try self.leading(self.worker("first", isJob: true), self.worker("second", budget: 1, isJob: true))
+        rig.started("first")
+        rig.signalReady("first")
+        #expect(self.fail("second", in: &rig) == 0)
+        rig.ended("first", "leader")
+        #expect(rig.state("leader") == .waiting)
+    }
+
+    @Test("a lease still ends the park of a worker that has run without it")
+    func parkWithoutLease() throws {
+        var rig = try MachineRig([
+            self.leader, declare("flag", deferred: ["leader"]), self.worker("scheduler", needs: ["leader", "flag"]),
+        ])
+        rig.ended("flag", error: Verdict.park("not the leader"))
+        rig.advance(.seconds(1))
+        self.win(&rig)
+        #expect(rig.state("flag") == .starting)
+    }
+
+    @Test("a repair reaches a parked worker through a covered value that waits for the lease", arguments: 0...2)
+    func repairWithoutLease(kind: Int) throws {
+        let client = self.worker("client", needs: ["leader", "database"]).with(\.form, .value)
+        var rig = try self.leading(declare("database"), client, self.worker("mailer", needs: ["client"], budget: 1))
+        rig.started("database", "client")
+        #expect(self.fail("mailer", in: &rig) == 0)
+        rig.ended("client", "leader")
+        #expect(rig.state("leader") == .waiting)
+        if kind == 2 {
+            try rig.update(removing: ["client"], installing: [client])
+        } else {
+            rig.send(.request(.bounce, rig.id(kind == 0 ? "client" : "database")))
+        }
+        if kind == 1 {
+            rig.ended("database")
+            rig.started("database")
+        }
+        rig.advance(.zero)
+        #expect(rig.state("leader") == .starting)
+    }
+
+    @Test("an input that is needed only at the start cannot be a leadership", arguments: [false, true])
+    func after(isLeaderFirst: Bool) throws {
+        let both = [self.leader, declare("scheduler", after: ["leader"])]
+        var rig = try MachineRig([both[isLeaderFirst ? 0 : 1]])
+        let error = #expect(throws: EngineError.self) { try rig.install([both[isLeaderFirst ? 1 : 0]]) }
+        #expect(error?.description.contains("remove .after") == true)
     }
 
     @Test("a host waits for one duration if the parked workers end with its tenure")

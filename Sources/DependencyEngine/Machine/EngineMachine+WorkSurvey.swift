@@ -1,0 +1,130 @@
+/// What the workers that need one leadership can do.
+struct WorkSurvey {
+    /// How far a manifold is from doing its work.
+    enum Trouble: Comparable {
+        /// It works or may start, or the engine does not know better.
+        case none
+        /// It has failed, and its next attempt is in progress. That attempt may succeed, however long it takes.
+        case trying
+        /// It cannot start before this time, which is `longestDelay` if the time is not known.
+        case waiting(until: Duration)
+        case parked
+    }
+
+    /// Nil unless the leadership holds its lease. An attempt in progress does not count if another one has failed since
+    /// this time.
+    fileprivate let deadline: Duration?
+    /// The manifolds that have the leadership as an input of any kind, directly or indirectly.
+    let users: Set<ManifoldID>
+    fileprivate var known: [ManifoldID: Trouble]
+    /// The least trouble of any worker that counts.
+    var trouble: Trouble = .none
+    /// The manifolds whose trouble does not come from an input.
+    var causes: [ManifoldID] = []
+    /// Whether one of `causes` will look like a manifold that may start when the tenure has ended.
+    var endsWithTenure: Bool = false
+
+    fileprivate var isHeld: Bool { self.deadline != nil }
+}
+
+extension EngineMachine {
+    /// Examines the workers that need a leadership, until it finds one without trouble.
+    ///
+    /// - Parameter deadline: when the patience of a leadership that holds its lease ends. Nil if it does not hold it.
+    func surveyWork(of leadership: ManifoldID, heldUntil deadline: Duration?) -> WorkSurvey {
+        let users: Set<ManifoldID> = Set(self.allUsers(of: [leadership]) { _ in true }.keys)
+        var survey: WorkSurvey = .init(deadline: deadline, users: users, known: [leadership: .none])
+        let needing: [ManifoldID] = self.allUsers(of: [leadership]) {
+            self.nodes[$0.manifold].inputs[$0.input].kind == .required
+        }
+        .keys.filter {
+            $0 != leadership && self.futureManifold($0, without: []) != nil && !self.isWaitingForRequest($0)
+        }
+        let workers: [ManifoldID] = needing.filter { [.worker, .periodic].contains(self.nodes[$0].manifold?.form) }
+        var least: WorkSurvey.Trouble?
+        // Values and jobs count only if no other worker needs the lease.
+        for id in (workers.isEmpty ? needing : workers).sorted() where least != .some(.none) {
+            let rounds: WorkSurvey.Trouble = self.troubleWithRounds(of: id, survey)
+            self.record(rounds, of: id, in: &survey)
+            let trouble: WorkSurvey.Trouble = max(rounds, self.troubleWithInputs(of: id, &survey))
+            // A value or a job that has done its part must not hide the trouble of another one.
+            if workers.isEmpty, trouble == .none, self.nodes[id].isReady || self.nodes[id].restartsWithLease {
+                continue
+            }
+            least = min(least ?? trouble, trouble)
+        }
+        survey.trouble = least ?? .none
+        return survey
+    }
+
+    /// Returns the worst trouble of a manifold and of the inputs that it waits for.
+    private func troubleWithInputs(of id: ManifoldID, _ survey: inout WorkSurvey) -> WorkSurvey.Trouble {
+        // This search has its own stack, because a chain of inputs can be too long for a recursion.
+        var work: [ManifoldID] = [id]
+        while let next = work.popLast() {
+            guard survey.known[next] == nil else { continue }
+            let isWaiting: Bool = !self.nodes[next].isRunning && !self.nodes[next].isBeingRemoved
+            let inputs: [ManifoldID] = isWaiting ? self.nodes[next].inputs.filter(self.isMissing).map(\.provider) : []
+            let unknown: [ManifoldID] = inputs.filter { survey.known[$0] == nil }
+            guard unknown.isEmpty else {
+                work += [next] + unknown
+                continue
+            }
+            let own: WorkSurvey.Trouble = self.ownTrouble(of: next, survey)
+            self.record(own, of: next, in: &survey)
+            survey.known[next] = inputs.compactMap { survey.known[$0] }.reduce(own, max)
+        }
+        return survey.known[id] ?? .none
+    }
+
+    private func record(_ trouble: WorkSurvey.Trouble, of id: ManifoldID, in survey: inout WorkSurvey) {
+        guard trouble != .none else { return }
+        survey.causes.append(id)
+        if self.nodes[id].manifold?.tenures.isEmpty == false || self.mayWaitForLease(id, survey) {
+            survey.endsWithTenure = true
+        }
+    }
+
+    private func ownTrouble(of id: ManifoldID, _ survey: WorkSurvey) -> WorkSurvey.Trouble {
+        guard self.nodes[id].manifold != nil else {
+            let mayBeInstalled: Bool = survey.users.contains { self.nodes[$0].manifold?.needsEngine == true }
+            return mayBeInstalled ? .none : .waiting(until: .longestDelay)
+        }
+        if self.nodes[id].isBeingRemoved || !survey.isHeld && self.mayWaitForLease(id, survey) { return .none }
+        let hasFailed: Bool =
+            self.attempt(id, now: self.now) > 1
+            || !self.nodes[id].wasReady && self.nodes[id].failures.quickBounces > Self.immediateBounces
+        switch self.nodes[id].hold {
+        // A park with a special reason is a quarantine, or is older than the manifold's installation.
+        case .parkedOnRequest where survey.isHeld && self.parkReasons[id] == nil: return .none
+        case .parkedOnRequest, .parkedByVerdict, .failedTooOften: return .parked
+        case .backingOff(let until, _) where hasFailed: return .waiting(until: until)
+        case .backingOff, nil: break
+        }
+        if self.nodes[id].waitsForAbandoned { return .waiting(until: .longestDelay) }
+        if self.nodes[id].isOff { return survey.users.contains(id) ? .none : .waiting(until: .longestDelay) }
+        guard hasFailed, !self.nodes[id].wasReady || self.isOnTrial(id, now: self.now) else { return .none }
+        return self.troubleOfAttempt(of: id, survey)
+    }
+
+    /// Whether a manifold that runs without the lease may be down only because it has no lease.
+    private func mayWaitForLease(_ id: ManifoldID, _ survey: WorkSurvey) -> Bool {
+        guard survey.users.contains(id), self.nodes[id].tenures.isEmpty else { return false }
+        if case .parkedByVerdict = self.nodes[id].hold { return true }
+        return self.nodes[id].isRunning && self.nodes[id].inputs.contains(where: \.isAwaited)
+    }
+
+    private func troubleWithRounds(of id: ManifoldID, _ survey: WorkSurvey) -> WorkSurvey.Trouble {
+        guard let schedule = self.schedule(of: id), schedule.failuresInARow > 0, self.nodes[id].hold == nil else {
+            return .none
+        }
+        let isDelayed: Bool = schedule.roundBegan == nil && schedule.nextRound > self.now
+        return isDelayed ? .waiting(until: schedule.nextRound) : self.troubleOfAttempt(of: id, survey)
+    }
+
+    /// The trouble of a manifold that has failed, and whose delay has passed.
+    private func troubleOfAttempt(of id: ManifoldID, _ survey: WorkSurvey) -> WorkSurvey.Trouble {
+        guard let deadline = survey.deadline else { return self.nodes[id].isRunning ? .trying : .none }
+        return self.nodes[id].failures.lastAt >= deadline ? .waiting(until: self.now) : .trying
+    }
+}
