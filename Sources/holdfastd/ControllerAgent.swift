@@ -44,7 +44,9 @@ extension ControllerAgent {
             engine,
             settings: settings,
             stateDirectory: recordsFaults ? configuration.dataDirectory : nil,
-            plugins: configuration.pluginDirectory.map { PluginSource(directory: $0.path) },
+            plugins: configuration.pluginDirectory.map {
+                PluginSource(directory: $0.path, raftLeadership: "leadership")
+            },
             loader: SharedObjects(logger: logger),
             logger: logger
         ) { settings in

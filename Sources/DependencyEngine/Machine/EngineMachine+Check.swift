@@ -45,7 +45,7 @@ extension EngineMachine {
         return indices
     }
 
-    /// Checks that each input has the type that its provider declares.
+    /// Checks that each input has the type that its provider declares, and a kind that suits the provider.
     private func checkTypes(
         _ manifolds: [SharedManifold],
         _ indices: [String: Int],
@@ -81,6 +81,11 @@ extension EngineMachine {
     private static func check(_ edge: InputEdge, of user: SharedManifold, against provider: SharedManifold)
         throws(EngineError)
     {
+        if edge.kind == .after, provider.form == .permit {
+            let problem: String = "it needs \(provider.name).after, so it would keep running without the lease"
+            let remedy: String = "remove .after, or use .deferred to watch the leadership on every host"
+            throw .badPolicy(name: user.name, site: user.site, problem: "\(problem); \(remedy)")
+        }
         guard ObjectIdentifier(edge.valueType) != ObjectIdentifier(provider.outputType),
             edge.valueType != NamedInputs.self
         else { return }

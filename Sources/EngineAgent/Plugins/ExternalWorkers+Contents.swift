@@ -73,7 +73,13 @@ extension ExternalWorkers {
             // Declare the external programs last, because they can depend on the workers of Swift plugins (`.so`
             // files).
             let others = own.names + self.graph.names + self.programNames
-            self.declare(ProgramSet(self.programs, otherWorkers: others, hasCluster: hasCluster)) { entry, set in
+            let programs: ProgramSet = .init(
+                self.programs,
+                otherWorkers: others,
+                hasCluster: hasCluster,
+                raftLeadership: self.source.raftLeadership
+            )
+            self.declare(programs) { entry, set in
                 guard entry.declaration.manual || entry.declaration.endsStack else {
                     return try set.manifold(for: entry)
                 }

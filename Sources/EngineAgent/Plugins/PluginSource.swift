@@ -11,9 +11,11 @@ package struct PluginSource: Sendable {
     package var ignored: [String] = []
     /// Set if the files are a stack. One invalid file then rejects all of them.
     package var rules: (any FileSetRules)?
+    /// The name of a controller's worker that is ready in the Raft leader. A program may need it only under a lease.
+    let raftLeadership: String?
 
-    package init(directory: String, file: String? = nil) {
-        (self.directory, self.file) = (absolutePath(directory), file)
+    package init(directory: String, file: String? = nil, raftLeadership: String? = nil) {
+        (self.directory, self.file, self.raftLeadership) = (absolutePath(directory), file, raftLeadership)
     }
 
     /// The path of the only file, or else of the directory.

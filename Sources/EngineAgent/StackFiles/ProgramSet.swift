@@ -8,14 +8,23 @@ package struct ProgramSet {
     /// The names that a program may need: those of all programs, and of the agent's other workers.
     private let workers: Set<String>
     private let hasCluster: Bool
+    private let raftLeadership: String?
     /// For each program, the programs whose leases cover it, including that program itself. A job releases its lease
     /// before its dependents start, so that lease does not count.
     ///
     /// The programs that are part of a cycle, or wait for one, have no entry.
     private let coveringHolders: [String: Set<String>]
 
-    /// - Parameter hasCluster: whether the agent has a manifold that provides `ProgramLeases`.
-    package init(_ entries: [ProgramEntry], otherWorkers: [String] = [], hasCluster: Bool) {
+    /// - Parameters:
+    ///   - hasCluster: whether the agent has a manifold that provides `ProgramLeases`.
+    ///   - raftLeadership: see `PluginSource.raftLeadership`.
+    package init(
+        _ entries: [ProgramEntry],
+        otherWorkers: [String] = [],
+        hasCluster: Bool,
+        raftLeadership: String? = nil
+    ) {
+        self.raftLeadership = raftLeadership
         self.entries = entries
         self.programs = Dictionary(entries.map { ($0.name, $0.declaration) }) { first, _ in first }
         self.workers = Set(self.programs.keys).union(otherWorkers)
@@ -124,6 +133,12 @@ package struct ProgramSet {
                 throw entry.error(
                     key,
                     "contains \(name), which itself waits for \(entry.name): remove one step of this cycle"
+                )
+            }
+            if name == self.raftLeadership, program.lease == nil, self.holders(covering: entry.name).isEmpty {
+                throw entry.error(
+                    key,
+                    "contains \(name), which is no lease, so \(entry.name) could run on two controllers at once: give it the key \"lease\""
                 )
             }
             if !program.manual, self.programs[name]?.manual == true {

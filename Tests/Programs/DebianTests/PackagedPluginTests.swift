@@ -167,7 +167,7 @@ struct PackagedPluginTests {
             echo "stuck despite $WATCHDOG_USEC"
             sleep 999 & wait
             END
-            echo 'job: {"command": ["sh", "job.sh"], "needs": ["audit", "leadership"], "notify": true, "watchdog": "2s"}' >/plugins/holdfast.yaml
+            echo 'job: {"command": ["sh", "job.sh"], "needs": ["audit"], "notify": true, "watchdog": "2s"}' >/plugins/holdfast.yaml
             systemctl reload holdfastd@1
             for line in 'job ready' 'stuck despite 2000000' 'no heartbeat' saved; do logged "$line" WORKER=job; done
             rm /plugins/{job.sh,holdfast.yaml}
