@@ -8,11 +8,18 @@ import HoldfastUtilities
 package import Logging
 import ProcessWorkers
 
+/// What a reload has done, and which changes are not in effect.
+package struct ReloadResult: Sendable {
+    package let summary: String
+    package let failures: [String]
+    package let warnings: [String]
+}
+
 /// An engine together with an agent's settings and plugins. The commands `run` and `check` use it, in `holdfastd` and
 /// in other agents.
 package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
     package var control: EngineControl
-    private let graph: @Sendable (Setting<Settings>) throws -> Graph
+    let graph: @Sendable (Setting<Settings>) throws -> Graph
     private let select: @Sendable (Graph) throws -> Graph
     private let linkedPlugins: [LinkedPlugin]
     private let loaded: Locked<LoadedSettings<Settings>>
@@ -76,16 +83,16 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
     private func install(_ settings: LoadedSettings<Settings>, _ contents: ExternalWorkers.Contents?) async throws
         -> GraphChanges
     {
-        let (engine, loaded) = (self.control.engine, self.loaded)
+        let (engine, loaded, latest) = (self.control.engine, self.loaded, self.latest)
         let own = try Graph {
-            try Setting.declare(settings.value, latest: { loaded.withLock { $0.value } }, graph: self.graph)
+            try Setting.declare(settings.value, latest: { latest().value }, graph: self.graph)
             for plugin in self.linkedPlugins {
-                try settings.graph(of: plugin.type, named: plugin.name, origin: plugin.name, latest: loaded)
+                try settings.graph(of: plugin.type, named: plugin.name, origin: plugin.name, latest: latest)
             }
         }
         var contents = contents
         try await contents?.declare(beside: own, in: engine) {
-            try settings.graph(of: $0.type, named: $0.name, origin: $1, latest: loaded)
+            try settings.graph(of: $0.type, named: $0.name, origin: $1, latest: latest)
         }
         if let contents { programConsole.withLock { $0 }?.align(contents.graph.names) }
         for name in settings.secretVariables { unsetenv(name) }
@@ -102,19 +109,24 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
 
     package var settings: LoadedSettings<Settings> { self.loaded.withLock { $0 } }
 
+    /// Returns the settings that each `Setting` of this agent reads.
+    var latest: @Sendable () -> LoadedSettings<Settings> {
+        { [loaded] in TrialSettings.current as? LoadedSettings<Settings> ?? loaded.withLock { $0 } }
+    }
+
     /// Reads the settings again, applies them, and describes the result. Changes nothing if it throws.
     ///
     /// - Parameter path: the settings file to read if the agent has run without a file so far. Otherwise, the agent
     ///   reads the same file as before, which must still exist.
-    package func reload(in process: AgentProcess, path: String? = nil) async throws -> String {
+    package func reload(in process: AgentProcess, path: String? = nil) async throws -> ReloadResult {
         let new = try LoadedSettings<Settings>(agent: process.name, path: self.settings.path ?? path)
-        let (summary, warnings) = try await self.reload(new)
+        let result: ReloadResult = try await self.reload(new)
         process.sink.level = new.logLevel
-        for warning in warnings { process.logger.warning("\(warning)") }
-        return summary
+        for problem in result.failures + result.warnings { process.logger.warning("\(problem)") }
+        return result
     }
 
-    package func reload(_ given: LoadedSettings<Settings>) async throws -> (summary: String, warnings: [String]) {
+    package func reload(_ given: LoadedSettings<Settings>) async throws -> ReloadResult {
         var given = given
         let plugins = try self.readPlugins(addingTo: &given)
         let (old, restartKeys, liveKeys) = (
@@ -133,27 +145,32 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         }
         let changed = new.keysChanged(since: old)
         let changes = try await self.install(new, plugins)
-        let unused = changed.filter {
-            !liveKeys.contains(where: $0.starts) && !new.isReflected($0, in: changes, since: old)
+        let unused: [SettingKey] = await self.unusedKeys(among: changed.filter { !liveKeys.contains(where: $0.starts) })
+        {
+            try given.keeping(postponed + $0, of: old)
         }
 
         func describe(_ lists: (text: String, names: [String])...) -> [String] {
             lists.filter { !$1.isEmpty }.map { "\($0) \($1.abbreviated(to: 64))" }
         }
         let summary = describe(
-            ("changed", changed.map(\.dotted)),
+            ("changed", changed.filter { !unused.contains($0) }.map(\.dotted)),
             ("added", changes.added),
             ("removed", changes.removed),
             ("restarted", changes.restarted)
         )
-        let warnings = describe(
-            ("these changes take effect only after a restart of the agent:", postponed.map(\.dotted)),
-            (
-                "no worker has declared these changed keys with 'needs:', so bounce the workers that use",
-                unused.map(\.dotted)
+        return ReloadResult(
+            summary: summary.isEmpty ? "nothing that runs has changed" : summary.joined(separator: "; "),
+            failures: describe(
+                ("these changes take effect only after a restart of the agent:", postponed.map(\.dotted))
+            ),
+            warnings: describe(
+                (
+                    "no worker has declared these changed keys with 'needs:', so restart the workers that use",
+                    unused.map(\.dotted)
+                )
             )
         )
-        return (summary.isEmpty ? "nothing that runs has changed" : summary.joined(separator: "; "), warnings)
     }
 
     /// Implements the command `check`. `prepare` creates the engine, which does not run.

@@ -64,7 +64,7 @@ struct GraphAgent<Program: Agent>: Supervised {
         error?.exitStatus ?? (self.selection.hasUnfinishedJob ? 1 : 0)
     }
 
-    func reload() async throws -> String {
+    func reload() async throws -> ReloadResult {
         try await self.configured.reload(in: self.process, path: self.settings.path)
     }
 }

@@ -86,7 +86,7 @@ struct RunningStack: Supervised {
         }
     }
 
-    func reload() async throws -> String {
+    func reload() async throws -> ReloadResult {
         try await self.configured.reload(in: self.process, path: StackOptions.settingsFile)
     }
 

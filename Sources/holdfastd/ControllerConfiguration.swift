@@ -98,6 +98,7 @@ package struct ControllerConfiguration: AgentSettings {
     }
 
     var dataDirectory: String { self.data.path }
+    var engineSocket: String { "\(self.dataDirectory)/engine.socket" }
     var identityFiles: IdentityFiles { IdentityFiles(directory: "\(self.dataDirectory)/identity") }
 
     /// The controllers from the settings, which a controller without data contacts to create or join a cluster. Their

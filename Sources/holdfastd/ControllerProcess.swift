@@ -42,7 +42,7 @@ private struct ControllerProcess: Supervised {
     func socketPath() async -> String? {
         // The socket is in the data directory, so create it only after this process has locked that directory.
         guard (try? await self.control.engine.ready("data-directory")) != nil else { return nil }
-        return "\(self.agent.settings.value.dataDirectory)/engine.socket"
+        return self.agent.settings.value.engineSocket
     }
 
     /// Returns the controller's health. A controller counts as ready even if the cluster has no leader, because an
@@ -77,7 +77,7 @@ private struct ControllerProcess: Supervised {
         return health
     }
 
-    func reload() async throws -> String { try await self.agent.reload(in: self.process) }
+    func reload() async throws -> ReloadResult { try await self.agent.reload(in: self.process) }
 
     func respond() async { await waitForEventLoops(and: self.control.engine.currentValue(of: .raft)) }
 

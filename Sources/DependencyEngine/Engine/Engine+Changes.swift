@@ -179,6 +179,15 @@ extension EngineRunner {
         return self.apply(plan)
     }
 
+    /// Returns a function that says whether the manifolds that were installed at run time have the values that their
+    /// settings return at its call.
+    package func checkOfInstalledSettings() -> @Sendable () -> Bool {
+        let settings: [DeclaredSetting] = self.machine.nodes.indices
+            .filter { !self.machine.reloadedNames.contains(self.machine.nodes[$0].name) }
+            .flatMap { self.machine.futureManifold($0, without: [])?.settings ?? [] }
+        return { settings.allSatisfy { $0.source == nil || $0.latest == $0 } }
+    }
+
     /// Returns the error with which `reload(_:commit:)` would reject this graph.
     package func problem(reloading graph: Graph) -> EngineError? {
         do { _ = try self.machine.plan(reloading: graph) } catch { return error }

@@ -9,8 +9,6 @@ public struct GraphChanges: Sendable {
     /// The nested prefixes whose new declarations are not valid, each with its error. The update has left their workers
     /// unchanged, and has logged a warning for each.
     public var rejected: [String: EngineError] = [:]
-    /// The settings in the new declarations. `isNew` is true if the previous declaration did not have this value.
-    package var settings: [(value: any Sendable, isNew: Bool)] = []
 }
 
 extension EngineMachine {
@@ -61,9 +59,6 @@ extension EngineMachine {
         for manifold in manifolds {
             let id = self.ids[manifold.name].flatMap { leaving.remove($0) }
             let old = id.flatMap { self.futureManifold($0, without: []) }
-            changes.settings += manifold.settings.enumerated().map {
-                ($1.value, old?.settings.dropFirst($0).first != $1)
-            }
             if let id, manifold.startsOnRequest != old?.startsOnRequest {
                 switched.append((id, manifold.startsOnRequest))
             }
@@ -128,6 +123,20 @@ extension Manifold {
             self.groups.map(\.group) == other.groups.map(\.group)
         else { return false }
         return (self.readiness, self.liveness, self.deadlines) == (other.readiness, other.liveness, other.deadlines)
+    }
+}
+
+extension Graph {
+    /// Whether the graphs differ in nothing but the order of their manifolds, and their closures.
+    package func declaresSame(as other: Graph) -> Bool {
+        let others: [String: Manifold] = Dictionary(other.manifolds.map { ($0.name, $0) }) { first, _ in first }
+        return self.manifolds.count == other.manifolds.count
+            && Set(self.blocks.map(\.prefix)) == Set(other.blocks.map(\.prefix))
+            && self.manifolds.allSatisfy { new in
+                guard let old = others[new.name], new.isCompatible(with: old) else { return false }
+                return (new.settings, new.policy, new.startDeadline, new.isQuarantinable, new.isOutermost)
+                    == (old.settings, old.policy, old.startDeadline, old.isQuarantinable, old.isOutermost)
+            }
     }
 }
 

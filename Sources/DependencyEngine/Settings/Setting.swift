@@ -50,9 +50,14 @@ public struct Setting<Value: Equatable & Sendable>: Input {
 }
 
 extension Setting where Value: RandomAccessCollection, Value.Element: Equatable & Sendable {
-    /// Returns the element that is now at `position`, as a setting that never changes. Reloads do not update it,
-    /// because after a reload the position could be invalid or contain another element.
-    public subscript(position: Value.Index) -> Setting<Value.Element> { Setting<Value.Element>(self.current[position]) }
+    /// Gives a clear compiler error. After a reload, the position could be invalid or contain another element.
+    @available(
+        *,
+        unavailable,
+        message:
+            "a reload cannot update an element of a list; write `Setting(settings.current.list[i])` for a fixed value"
+    )
+    public subscript(position: Value.Index) -> Setting<Value.Element> { fatalError() }
 }
 
 /// Reads the latest value of one setting.

@@ -29,9 +29,8 @@ package protocol Supervised: Sendable {
     /// Called once a second while the engine stops.
     func observeStop() async
 
-    /// Reads and applies the settings after a SIGHUP, and describes the result for the log. Must change nothing if it
-    /// throws.
-    func reload() async throws -> String
+    /// Reads and applies the settings. Must change nothing if it throws.
+    func reload() async throws -> ReloadResult
 
     /// Returns when the program's own threads have responded. The watchdog ends the process if this takes too long.
     func respond() async

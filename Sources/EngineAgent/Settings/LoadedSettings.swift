@@ -1,7 +1,7 @@
 package import DependencyEngine
 import FoundationEssentials
 import HoldfastCommandLine
-package import HoldfastUtilities
+import HoldfastUtilities
 import HoldfastWire
 package import Logging
 
@@ -84,7 +84,7 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
         of type: Plugin.Type,
         named name: String,
         origin: String,
-        latest: Locked<Self>
+        latest: @escaping @Sendable () -> Self
     )
         throws -> Graph
     {
@@ -93,7 +93,7 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
             Result {
                 try Setting.declare(
                     read(self) ?? .init(),
-                    latest: { read(latest.withLock { $0 }) },
+                    latest: { read(latest()) },
                     graph: Plugin.graph
                 )
             }
@@ -144,24 +144,14 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
         }.keys.sorted { $0.dotted < $1.dotted }
     }
 
-    /// Whether a reload that changed the setting `key` has affected any worker. A manifold records only the values of
-    /// the settings that it uses, and not their keys, so this method searches `changes` for the value.
-    package func isReflected(_ key: SettingKey, in changes: GraphChanges, since old: Self) -> Bool {
-        guard let setting = self.byKey[key] else { return false }
-        let isDeclared = (0...key.count).contains { length in
-            let value = self.byKey[Array(key.prefix(length))]?.value as Any
-            // Usually only a value that is new for its worker counts. If the setting is inside a list, an unchanged
-            // value counts too, because a list element can move to another index while its worker stays the same.
-            return changes.settings.contains { ($0.isNew || self.isInList(key)) && areEqual($0.value, value) }
-        }
-        // Some settings, such as Booleans, only switch workers on or off, and are not an input of any worker. For such
-        // a setting, any added or removed worker counts as an effect.
-        let isSwitch =
-            setting.value is Bool || setting.value == nil || old.byKey[key]?.value == nil
-            || setting.parts != old.byKey[key]?.parts
-        let values = [setting.value, old.byKey[key]?.value].compactMap { $0.map { "\($0)" } }.filter { !$0.isEmpty }
-        return isDeclared
-            || (changes.added + changes.removed).contains { name in isSwitch || values.contains { name.contains($0) } }
+    /// The plugin whose settings contain `key`. Nil for a key of the agent itself.
+    func plugin(with key: SettingKey) -> (name: String, type: any EnginePlugin.Type)? {
+        key.count > 1 && key[0] == "plugins" ? self.pluginTypes[key[1]].map { (key[1], $0) } : nil
+    }
+
+    /// Returns the key without the positions in lists, and without the keys of dictionaries.
+    func pattern(of key: SettingKey) -> SettingKey {
+        key.indices.map { self.byKey[Array(key.prefix($0))]?.value is any Collection ? "*" : key[$0] }
     }
 
     private func isInList(_ key: SettingKey) -> Bool {

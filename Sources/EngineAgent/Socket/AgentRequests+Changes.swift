@@ -115,15 +115,20 @@ extension AgentRequests {
         let before = Dictionary(
             uniqueKeysWithValues: await self.control.engine.report().manifolds.map { ($0.name, $0) }
         )
-        let summary: String
-        do { summary = try await self.reload() } catch {
+        let result: ReloadResult
+        do { result = try await self.reload() } catch {
             throw ConfigurationError(KnownSecrets.hide(in: "nothing has changed: \(error.readableText)"))
         }
+        for warning in result.warnings { notify("warning: \(warning)") }
+        let failures: [String] = result.failures + (self.control.plugins?.rejections.map { "\($0)" } ?? [])
         let affected = waits ? await self.runner.changed(since: before) : []
         let watched = await self.runner.withDependents(affected).compactMap { before[$0] }
-        var outcome = try await self.outcome(of: affected, since: watched, mustStop: false, notify: notify)
-        outcome.text = outcome.text.isEmpty ? summary : "\(summary)\n\(outcome.text)"
-        return outcome
+        let outcome = try await self.outcome(of: affected, since: watched, mustStop: false, notify: notify)
+        let lines: [String] = ([result.summary, outcome.text] + failures).filter { !$0.isEmpty }
+        return ChangeOutcome(
+            succeeded: outcome.succeeded && failures.isEmpty,
+            text: KnownSecrets.hide(in: lines.joined(separator: "\n"))
+        )
     }
 
     /// Waits until it is known for each of these workers whether the change has succeeded.

@@ -34,7 +34,7 @@ struct AgentRequests: Sendable {
 
     var control: EngineControl { self.reporter.agent.control }
 
-    func reload() async throws -> String { try await self.reloads.run { try await self.reporter.reload().get() } }
+    func reload() async throws -> ReloadResult { try await self.reloads.run { try await self.reporter.reload().get() } }
 
     /// Answers the `stop` commands that wait for the engine to end. `problem` says why the shutdown was not clean, or
     /// is nil if it was clean.

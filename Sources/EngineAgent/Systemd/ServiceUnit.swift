@@ -11,9 +11,7 @@ struct ServiceUnit {
     /// The first lines of the section `[Unit]`.
     var heading: [String]
     var runCommand: String
-    var checkCommand: String
-    /// A command that reloads the agent, and has the reload's result. Nil if a signal and `checkCommand` do that.
-    var reloadCommand: String?
+    var reloadCommand: String
     /// Further lines for the section `[Service]`, such as the user and the directories.
     var settings: [String]
     var sandbox = Sandbox.full
@@ -26,15 +24,6 @@ struct ServiceUnit {
         return (parts + ["[Install]\nWantedBy=\(self.target)\n"]).joined(separator: "\n\n")
     }
 
-    private var reload: String {
-        self.reloadCommand.map { "ExecReload=\($0)" } ?? """
-            # The plus runs this command outside the sandbox, which can hide the agent's process.
-            ExecReload=+/bin/sh -c 'kill -HUP $MAINPID'
-            # A signal has no result, so this command makes `systemctl reload` fail if the settings are invalid.
-            ExecReload=\(self.checkCommand)
-            """
-    }
-
     private var service: String {
         """
         [Unit]
@@ -45,7 +34,7 @@ struct ServiceUnit {
         [Service]
         Type=notify
         ExecStart=\(self.runCommand)
-        \(self.reload)
+        ExecReload=\(self.reloadCommand)
         \(self.settings.joined(separator: "\n"))
         StateDirectoryMode=0700
         # The level of standard error, where crashes are reported.

@@ -40,14 +40,14 @@ struct SystemdReporter: Sendable {
     }
 
     /// Reloads the agent, and returns a description of the changes. Call this from only one task at a time.
-    func reload() async -> Result<String, any Error> {
-        var result = Result<String, any Error>.success("")
+    func reload() async -> Result<ReloadResult, any Error> {
+        var result = Result<ReloadResult, any Error>.failure(CancellationError())
         await self.notifier.reloading {
             do {
-                let summary = try await self.agent.reload()
-                self.logger.notice("reloaded the configuration: \(summary)", metadata: ["event": "reloaded"])
+                let reload: ReloadResult = try await self.agent.reload()
+                self.logger.notice("reloaded the configuration: \(reload.summary)", metadata: ["event": "reloaded"])
                 self.reloadError.withLock { $0 = nil }
-                result = .success(summary)
+                result = .success(reload)
             } catch {
                 self.logger.error(
                     "failed to reload the configuration, keeping the current one: \(error.readableText.asOneLine)",

@@ -91,15 +91,11 @@ package struct UnitOptions: ParsableArguments {
             heading: ["Description=\(isOneOfSeveral ? "%N, run by " : "")\(agent)"],
             runCommand: try Self.commandLine([program, "run"] + config + listen + shutdown.arguments)
                 + (takesOptions ? " $HOLDFAST_OPTIONS" : ""),
-            checkCommand: try Self.commandLine([program, "check"] + config),
+            reloadCommand: try Self.commandLine([program, "reload", "--no-wait"])
+                + " --socket %t/\(name)/engine.socket",
             settings: settings,
             sandbox: self.sandbox
         )
-        // Only the running agent knows whether a file of variables may still be missing.
-        if isOneOfSeveral {
-            unit.reloadCommand =
-                try Self.commandLine([program, "reload", "--no-wait"]) + " --socket %t/\(name)/engine.socket"
-        }
         if self.userUnit { unit.target = "default.target" }
         Terminal.write(unit.text)
     }

@@ -146,7 +146,8 @@ package struct ReloadCommand<Address: EngineAddress>: AsyncParsableCommand {
     package static var configuration: CommandConfiguration {
         .init(
             commandName: "reload",
-            abstract: "Read the files again, and restart what has changed. An invalid file changes nothing."
+            abstract: "Read the files again, and restart what has changed. An invalid file changes nothing.",
+            discussion: "If a change needs a restart of the agent, the command applies the others, and fails."
         )
     }
 

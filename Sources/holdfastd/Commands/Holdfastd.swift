@@ -19,8 +19,8 @@ struct Holdfastd: AsyncParsableCommand {
         discussion: "The guides in /usr/share/doc/holdfast/docs/cluster describe the units, settings and alerts.",
         version: programVersion,
         subcommands: [
-            RunCommand.self, CheckCommand.self, HealthCommand.self, SecretCommand.self, CreateCommand.self,
-            BootstrapCommand.self,
+            RunCommand.self, CheckCommand.self, ReloadControllerCommand.self, HealthCommand.self, SecretCommand.self,
+            CreateCommand.self, BootstrapCommand.self,
             RestoreCommand.self, AdoptCommand.self,
             SalvageCommand.self, ManifoldsCommand.self, PluginStampCommand.self,
         ]

@@ -19,7 +19,6 @@ import Testing
             \#(try self.documented("Keep the port open during a restart", in: "maintenance"))
             [ -z "$(systemd-analyze verify --man=no holdfastd@1.service holdfastd@1.socket 2>&1)" ]
             systemd-analyze security --offline=true --threshold=15 holdfastd@1.service | tail -n 1
-            [ $(show Type) = $([ $(systemctl --version | grep -om 1 '^systemd [0-9]*' | cut -c 9-) -lt 253 ] && echo notify || echo notify-reload) ]
             [ $(stat -c %U /proc/$(show MainPID)) = holdfast ]
             fails 1 grep /lib/swift/ /proc/$(show MainPID)/maps
             dpkg -L holdfast | grep man1/holdfast.lease.run.1.gz
@@ -36,7 +35,7 @@ import Testing
             fails 1 pgrep -x holdfastd
             rm -r /etc/systemd/system/holdfastd@2.socket.d
             dpkg --purge holdfast
-            [ -z "$(find /etc/systemd /run/systemd/generator /usr/{bin,lib,share} -maxdepth 3 -name '*holdfast*')" ]
+            [ -z "$(find /etc/systemd /usr/{bin,lib,share} -maxdepth 3 -name '*holdfast*')" ]
             [ -s /var/lib/holdfast/1/data/identity/controller.key ]
             """#
         )

@@ -32,13 +32,13 @@ import holdfastd
             "limits": {"account-pins": 1}
             """
         )
-        let warnings = [
+        let failures = [
             "these changes take effect only after a restart of the agent: limits.account-pins, peer-listen, raft.heartbeat-ms"
         ]
         let first = try await agent.reload(file)
         #expect(first.summary == "changed lease-transport, log-level, tls-names; restarted lease-transport-kind")
-        #expect(first.warnings == warnings)
-        #expect(try await agent.reload(file).warnings == warnings)
+        #expect(first.failures == failures)
+        #expect(try await agent.reload(file).failures == failures)
         #expect(try agent.settings.value == self.load(#", "lease-transport": "pubsub", "tls-names": ["a"]"#).value)
     }
 

@@ -123,7 +123,12 @@ import Testing
         try await withEngine { engine in
             let graph = try await ReloadableGraph(Settings(), in: engine) { settings in [.computed(kept) { settings }] }
             let settings = try await engine.value(of: kept)
-            let worker = Manifold.computed(.a, needs: settings.server, settings.plans["north"], settings.list[0]) {
+            let worker = Manifold.computed(
+                .a,
+                needs: settings.server,
+                settings.plans["north"],
+                Setting(settings.current.list[0])
+            ) {
                 "\($0 ?? "none") \($1 ?? "none") \($2)"
             }
             try await engine.update(prefix: "north") { worker }

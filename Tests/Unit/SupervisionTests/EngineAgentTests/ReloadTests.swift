@@ -78,7 +78,7 @@ import Testing
                 Graph {
                     Manifold.computed(database, needs: settings.database) { $0 }
                     for index in settings.current.queues.indices {
-                        worker(settings.queues[index], "", settings.current.captured)
+                        worker(Setting(settings.current.queues[index]), "", settings.current.captured)
                     }
                     for tenant in settings.current.tenants.keys {
                         Graph(prefix: tenant) {
@@ -223,10 +223,10 @@ import Testing
                 plugins: nil,
                 logger: Logger(label: "test")
             ) { _ in [] }
-            let (summary, warnings) = try await agent.reload(load(#""Sum": {"database": 2, "port": 1}"#))
+            let result = try await agent.reload(load(#""Sum": {"database": 2, "port": 1}"#))
             #expect(
-                summary == "changed plugins.Sum.database; restarted sum"
-                    && warnings.first?.hasSuffix("plugins.Sum.port") == true
+                result.summary == "changed plugins.Sum.database; restarted sum"
+                    && result.failures.first?.hasSuffix("plugins.Sum.port") == true
             )
             for (text, key) in [(#""Sum": {"databse": 3}"#, "plugins.Sum.databse"), (#""Sun": {}"#, "plugins.Sun")] {
                 let error = await #expect(throws: ConfigurationError.self) { try await agent.reload(load(text)) }
@@ -247,14 +247,13 @@ import Testing
             _ = try await shop.workers()
             settings.tenants["t"] = [settings.queues.removeLast()]
             (settings.database, settings.port, settings.motto, settings.captured) = (1, 1, "new", "new")
-            let (summary, warnings) = try await shop.agent.reload(settings.load())
+            let result = try await shop.agent.reload(settings.load())
             #expect(
-                summary
-                    == "changed captured, database, motto, queues, tenants.t; added t/c; removed c; restarted a, database"
+                result.summary
+                    == "changed database, motto, queues, tenants.t; added t/c; removed c; restarted a, database"
             )
-            #expect(
-                warnings.count == 2 && warnings[0].hasSuffix("agent: port") && warnings[1].hasSuffix("use captured")
-            )
+            #expect(result.failures.count == 1 && result.failures.first?.hasSuffix("agent: port") == true)
+            #expect(result.warnings.count == 1 && result.warnings.first?.hasSuffix("use captured") == true)
             #expect(shop.agent.settings.value.port == 0)
             try await engine.bounce("b")
             _ = try await shop.workers()

@@ -14,8 +14,10 @@ func controllerUnit() throws {
             "RequiresMountsFor=/var/lib/holdfast/%i/data",
         ],
         runCommand: "/usr/bin/holdfastd run --config /var/lib/holdfast/%i/holdfastd.json",
-        checkCommand: "/usr/bin/holdfastd check --config /var/lib/holdfast/%i/holdfastd.json",
+        reloadCommand: "/usr/bin/holdfastd reload --config /var/lib/holdfast/%i/holdfastd.json",
         settings: [
+            "# After an upgrade, this also shows whether the new release would start with these files.",
+            "ExecReload=/usr/bin/holdfastd check --config /var/lib/holdfast/%i/holdfastd.json",
             "User=holdfast", "# A core dump contains the private key, and delays the restart.", "LimitCORE=0",
             "StateDirectory=holdfast/%i",
         ]
