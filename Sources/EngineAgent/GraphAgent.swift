@@ -60,9 +60,7 @@ struct GraphAgent<Program: Agent>: Supervised {
         return await self.control.engine.runner.health(report, rules)
     }
 
-    func exitStatus(after error: EngineError?) -> Int32 {
-        error?.exitStatus ?? (self.selection.hasUnfinishedJob ? 1 : 0)
-    }
+    func exitStatus(after error: EngineError?) -> Int32 { self.selection.exitStatus(after: error) }
 
     func reload() async throws -> ReloadResult {
         try await self.configured.reload(in: self.process, path: self.settings.path)

@@ -88,6 +88,6 @@ struct Stack: FileSetRules {
             programs.inputs(of: programs.entries.filter(self.awaits).map(\.name)).contains(entry.name)
         else { return manifold }
         let wasManualJob = exchange(&manifold.isManualJob, with: false)
-        return manifold.restart(wasManualJob ? .forInputOfAwaitedJob(attempts: 1) : .forInputOfAwaitedJob())
+        return wasManualJob ? manifold.limitedForAwaitedJob(attempts: 1) : manifold.limitedForAwaitedJob()
     }
 }

@@ -76,7 +76,7 @@ public struct Manifold: Sendable {
     package var declaredPolicy: RestartPolicy?
     /// The groups that the manifold is a member of. See `ResourceGroup`.
     package var groups: [GroupEdge] = []
-    var classify: (@Sendable (any Error) -> Verdict?)?
+    package var classify: (@Sendable (any Error) -> Verdict?)?
     package var form = Form.worker
     /// Whether the manifold was declared with `ready:`.
     package var hasProbe = false

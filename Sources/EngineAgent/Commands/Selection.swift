@@ -20,11 +20,16 @@ package struct SelectionArgument<Unit: JournalUnit>: ParsableArguments, Sendable
     }
 }
 
-extension RestartPolicy {
-    /// The policy of what an awaited job needs. Without a limit, `run tests` would wait for ever for a migration that
-    /// always fails.
-    package static func forInputOfAwaitedJob(attempts: Int = 3) -> RestartPolicy {
-        RestartPolicy(budget: attempts, exhausted: .endEngine(code: EXIT_FAILURE))
+extension Manifold {
+    /// Returns a copy whose failures end the engine, because `run` would otherwise wait for ever for a job that cannot
+    /// succeed. The declared delays stay.
+    ///
+    /// - Parameter attempts: applies if the restart policy has no budget.
+    package func limitedForAwaitedJob(attempts: Int = 3) -> Manifold {
+        var policy: RestartPolicy = self.policy
+        policy.budget = policy.budget ?? attempts
+        if policy.exhausted == .park { policy.exhausted = .endEngine(code: EXIT_FAILURE) }
+        return self.restart(policy)
     }
 }
 
@@ -46,9 +51,13 @@ struct Selection: Sendable {
         return graph.changing { manifold in
             manifold.startsOnRequest = !selected.contains(manifold.name)
             if manifold.name == job {
-                manifold = manifold.restart(.forInputOfAwaitedJob(attempts: 1)).classifying { .fatal($0) }
+                // As a fatal error, the error of the only attempt can set the exit status.
+                if manifold.policy.budget == nil {
+                    manifold = manifold.classifying { [declared = manifold.classify] in declared?($0) ?? .fatal($0) }
+                }
+                manifold = manifold.limitedForAwaitedJob(attempts: 1)
             } else if required.contains(manifold.name) {
-                manifold = manifold.restart(.forInputOfAwaitedJob())
+                manifold = manifold.limitedForAwaitedJob()
             }
         }
     }
@@ -67,6 +76,10 @@ struct Selection: Sendable {
         }
     }
 
-    /// Whether the agent has ended before the selected job was done.
-    var hasUnfinishedJob: Bool { self.job.withLock { $0?.isDone == false } }
+    /// Returns the exit status of the agent. If a job is selected, only that job decides.
+    func exitStatus(after error: EngineError?) -> Int32 {
+        guard let job = self.job.withLock({ $0 }) else { return error?.exitStatus ?? EXIT_SUCCESS }
+        if job.isDone { return EXIT_SUCCESS }
+        return error.flatMap { $0.manifolds == [job.name] ? $0.exitStatus : nil } ?? EXIT_FAILURE
+    }
 }
