@@ -53,6 +53,7 @@ import Testing
             // was set can still fail, and the engine can then park their manifolds (stop restarting them). The second
             // round resumes those.
             for _ in 1...2 {
+                world.endAbandonedInstances()
                 try world.reinstall()
                 for id in world.machine.nodes.indices { world.send(.request(.resume, id)) }
                 world.run(until: world.now + .seconds(300))
@@ -66,6 +67,14 @@ import Testing
             let starts = world.starts
             world.run(until: world.now + .seconds(3600))
             #expect(world.starts == starts, "a manifold has restarted without a cause, seed \(seed)")
+        }
+    }
+
+    @Test("two hosts run nothing twice, keep each delay, and do not stay without work while one could work")
+    func hosts() async throws {
+        try await eachSeed(count: 60) { seed in
+            var hosts = try RandomHosts(seed: seed)
+            for _ in 0..<900 { try hosts.tick() }
         }
     }
 
