@@ -33,6 +33,7 @@ import Testing
             await 'shop status | grep "report .*last-run .* ago; next-run in \(1d\|23h\)"'
             get /metrics | grep 'engine_last_success_timestamp_seconds{manifold="report"} [1-9]'
             fails 1 grep 'greeting with' log
+            shop stop report 2>&1 | grep 'lasts until the .* restarts'
             shop restart report
             await '[ $(grep -c reporting log) = 2 ]'
             shop start tenants/web
@@ -42,6 +43,25 @@ import Testing
             fails 1 wait $agent
             grep 'database.*did not end in time' log
             fails 1 grep saved log
+            """#
+        )
+    }
+
+    @Test("the guide's drop-in runs a job in the unit's environment, and its failure keeps the service from starting")
+    func jobInUnit() async throws {
+        let dropIn = try Project.text("docs/agents/agents.md").split(separator: "\n").filter {
+            $0.hasPrefix("    ExecStartPre=") || $0.hasPrefix("    TimeoutStartSec=")
+        }
+        .map { "'\($0.dropFirst(4).replacing("hello", with: "shop"))'" }.joined(separator: " ")
+        try await self.run(
+            #"""
+            shop unit >/etc/systemd/system/shop.service
+            override shop Environment=LD_LIBRARY_PATH=$LD_LIBRARY_PATH Environment=SHOP_MIGRATION_STATUS=0 \#(dropIn)
+            systemctl start shop
+            logged saved
+            shop status
+            override shop Environment=LD_LIBRARY_PATH=$LD_LIBRARY_PATH Environment=SHOP_MIGRATION_STATUS=9 Restart=no \#(dropIn)
+            fails 1 systemctl restart shop
             """#
         )
     }
@@ -205,6 +225,31 @@ import Testing
             logged 'Hello, Bob'
             """#,
             with: ["Greeter.so"]
+        )
+    }
+
+    @Test("a controller's reload fails for a key that needs a restart, and for a program that only looks like a holder")
+    func controllerReload() async throws {
+        try await self.run(
+            #"""
+            install -d /plugins
+            cluster 1
+            setting '"plugin-directory": "\/plugins", "log-level": "info", "metrics-public": true'
+            systemctl start holdfastd@1
+            sed -i 's/"info"/"notice"/; s/"metrics-public": true/"metrics-public": false/' 1/holdfastd.json
+            fails 1 systemctl reload holdfastd@1
+            logged 'changed log-level' EVENT=reloaded
+            fails 1 holdfastd reload --config 1/holdfastd.json 2>said
+            grep 'only after a restart of the agent: metrics-public' said
+            systemctl restart holdfastd@1
+            echo 'job: {command: sleep 999, needs: [leadership]}' >/plugins/holdfast.yaml
+            fails 1 holdfastd reload --config 1/holdfastd.json 2>said
+            grep 'which is no lease.*"lease"' said
+            echo 'job: {command: sleep 999, needs: [leadership], lease: job}' >/plugins/holdfast.yaml
+            systemctl reload holdfastd@1
+            echo '{' >1/holdfastd.json
+            fails 78 holdfastd reload --config 1/holdfastd.json
+            """#
         )
     }
 
