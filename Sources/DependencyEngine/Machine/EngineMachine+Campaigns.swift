@@ -46,7 +46,7 @@ extension EngineMachine {
             let holder: LeaderChecks.Holder? = self.leaderChecks.holders[id]
             let deadline: Duration? = holder.map { ($0.idleSince ?? self.now) + $0.patience }
             let survey: WorkSurvey = self.surveyWork(of: id, heldUntil: deadline)
-            visited += survey.users.count
+            visited += survey.size
             if let holder {
                 self.keepOrStepDown(id, holder, survey)
             } else if !self.nodes[id].hasInstance {

@@ -4,18 +4,26 @@ import HoldfastUtilities
 /// the delay or the park that has followed the failure. A returning lease is no repair, because the engine itself
 /// gives up the lease when the workers fail.
 extension EngineMachine {
-    /// Records whether a ready worker stops only because of its lease.
+    /// Records whether a ready worker stops only because it loses or gets a lease.
     mutating func noteCause(ofStop id: ManifoldID, _ reason: StopReason) {
         guard self.nodes[id].isReady else { return }
-        guard case .inputStopped(let input) = reason else { return self.nodes[id].restartsWithLease = false }
-        self.nodes[id].restartsWithLease = self.nodes[input].isLeadership || self.nodes[input].restartsWithLease
+        self.nodes[id].restartsWithLease =
+            switch reason {
+            case .inputStopped(let input): self.nodes[input].followsLease
+            case .optionalInputsChanged:
+                self.nodes[id].inputs.allSatisfy {
+                    $0.kind != .optional || $0.generation == self.readyGeneration($0.provider)
+                        || self.nodes[$0.provider].followsLease
+                }
+            default: false
+            }
     }
 
-    /// Whether a ready `provider` only gives `id` the lease again under which `id` has run before.
+    /// Whether `provider` has restarted only because of a lease under which `id` has run before. The loss of the lease
+    /// is still news for a manifold that can run without it.
     func returnsLease(_ provider: ManifoldID, to id: ManifoldID) -> Bool {
-        guard !self.nodes[id].tenures.isEmpty else { return false }
-        return self.nodes[provider].isLeadership
-            || self.nodes[provider].restartsWithLease && !self.nodes[provider].tenures.isEmpty
+        guard self.nodes[provider].followsLease, !self.nodes[id].tenures.isEmpty else { return false }
+        return self.nodes[provider].isLeadership || !self.nodes[provider].tenures.isEmpty || !self.hasRequiredInputs(id)
     }
 
     /// Allows a manifold to start again, unless an operator has parked it or its delay is fixed.
@@ -46,5 +54,10 @@ extension EngineMachine {
         self.setHold(id, nil)
         if self.schedule(of: id) != nil { self.schedules[self.nodes[id].name]?.notBefore = .zero }
         self.repair(id)
+        // A leadership can be waiting for the delay of a worker that has ended with its tenure.
+        for leadership in self.leaderChecks.leaderships.sorted()
+        where self.nodes[leadership].hasSteppedDown && self.nodes[leadership].retryAt != nil {
+            if self.allUsers(of: [leadership], isFollowed: { _ in true })[id] != nil { self.setHold(leadership, nil) }
+        }
     }
 }

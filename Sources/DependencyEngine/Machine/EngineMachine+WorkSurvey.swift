@@ -15,7 +15,9 @@ struct WorkSurvey {
     /// this time.
     fileprivate let deadline: Duration?
     /// The manifolds that have the leadership as an input of any kind, directly or indirectly.
-    let users: Set<ManifoldID>
+    fileprivate let users: Set<ManifoldID>
+    /// Whether one of them could install an input that is missing.
+    fileprivate let mayInstall: Bool
     fileprivate var known: [ManifoldID: Trouble]
     /// The least trouble of any worker that counts.
     var trouble: Trouble = .none
@@ -23,6 +25,9 @@ struct WorkSurvey {
     var causes: [ManifoldID] = []
     /// Whether one of `causes` will look like a manifold that may start when the tenure has ended.
     var endsWithTenure: Bool = false
+
+    /// The number of manifolds that were examined.
+    var size: Int { self.users.count + self.known.count }
 
     fileprivate var isHeld: Bool { self.deadline != nil }
 }
@@ -33,12 +38,18 @@ extension EngineMachine {
     /// - Parameter deadline: when the patience of a leadership that holds its lease ends. Nil if it does not hold it.
     func surveyWork(of leadership: ManifoldID, heldUntil deadline: Duration?) -> WorkSurvey {
         let users: Set<ManifoldID> = Set(self.allUsers(of: [leadership]) { _ in true }.keys)
-        var survey: WorkSurvey = .init(deadline: deadline, users: users, known: [leadership: .none])
+        let mayInstall: Bool = users.contains { self.nodes[$0].manifold?.needsEngine == true }
+        var survey: WorkSurvey = .init(
+            deadline: deadline,
+            users: users,
+            mayInstall: mayInstall,
+            known: [leadership: .none]
+        )
         let needing: [ManifoldID] = self.allUsers(of: [leadership]) {
             self.nodes[$0.manifold].inputs[$0.input].kind == .required
         }
         .keys.filter {
-            $0 != leadership && self.futureManifold($0, without: []) != nil && !self.isWaitingForRequest($0)
+            $0 != leadership && self.futureManifold($0, without: []) != nil && !self.nodes[$0].isUnrequested
         }
         let workers: [ManifoldID] = needing.filter { [.worker, .periodic].contains(self.nodes[$0].manifold?.form) }
         var least: WorkSurvey.Trouble?
@@ -64,15 +75,20 @@ extension EngineMachine {
         while let next = work.popLast() {
             guard survey.known[next] == nil else { continue }
             let isWaiting: Bool = !self.nodes[next].isRunning && !self.nodes[next].isBeingRemoved
-            let inputs: [ManifoldID] = isWaiting ? self.nodes[next].inputs.filter(self.isMissing).map(\.provider) : []
-            let unknown: [ManifoldID] = inputs.filter { survey.known[$0] == nil }
+            let inputs: [MachineNode.Input] = isWaiting ? self.nodes[next].inputs.filter(self.isMissing) : []
+            let unknown: [ManifoldID] = inputs.map(\.provider).filter { survey.known[$0] == nil }
             guard unknown.isEmpty else {
                 work += [next] + unknown
                 continue
             }
             let own: WorkSurvey.Trouble = self.ownTrouble(of: next, survey)
             self.record(own, of: next, in: &survey)
-            survey.known[next] = inputs.compactMap { survey.known[$0] }.reduce(own, max)
+            // Any one member of a required group is enough.
+            let troubles: [WorkSurvey.Trouble] = Dictionary(grouping: inputs, by: \.group).compactMap { group, inputs in
+                let each: [WorkSurvey.Trouble] = inputs.compactMap { survey.known[$0.provider] }
+                return group == nil ? each.max() : each.min()
+            }
+            survey.known[next] = troubles.reduce(own, max)
         }
         return survey.known[id] ?? .none
     }
@@ -86,10 +102,7 @@ extension EngineMachine {
     }
 
     private func ownTrouble(of id: ManifoldID, _ survey: WorkSurvey) -> WorkSurvey.Trouble {
-        guard self.nodes[id].manifold != nil else {
-            let mayBeInstalled: Bool = survey.users.contains { self.nodes[$0].manifold?.needsEngine == true }
-            return mayBeInstalled ? .none : .waiting(until: .longestDelay)
-        }
+        guard self.nodes[id].manifold != nil else { return survey.mayInstall ? .none : .waiting(until: .longestDelay) }
         if self.nodes[id].isBeingRemoved || !survey.isHeld && self.mayWaitForLease(id, survey) { return .none }
         let hasFailed: Bool =
             self.attempt(id, now: self.now) > 1

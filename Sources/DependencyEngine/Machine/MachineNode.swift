@@ -129,7 +129,7 @@ package struct MachineNode: Sendable {
     var hasSteppedDown = false
     /// Whether this leadership has not campaigned at its last opportunity, because it had no work.
     var isAbstaining = false
-    /// Whether the manifold was last made to stop only by the end of a leadership's tenure.
+    /// Whether the manifold was last made to stop only by the end or the beginning of a leadership's tenure.
     var restartsWithLease = false
     /// Whether the manifold is removed or replaced as soon as its worker has ended.
     var isBeingRemoved = false
@@ -270,7 +270,9 @@ extension MachineNode {
     var isStopping: Bool { if case .stopping = self.state { true } else { false } }
     var isManualJob: Bool { self.manifold?.isManualJob == true }
     var isJob: Bool { self.manifold?.isJob == true }
+    var isUnrequested: Bool { self.manifold?.startsOnRequest == true && self.hold == .parkedOnRequest }
     var isLeadership: Bool { self.manifold?.form == .permit }
+    var followsLease: Bool { self.isLeadership || self.restartsWithLease }
 
     /// Whether the manifold stays down for an unknown time, although it has no `Hold`.
     var isBlocked: Bool { self.waitsForAbandoned || self.isAbstaining }

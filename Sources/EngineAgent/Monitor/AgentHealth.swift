@@ -81,7 +81,7 @@ extension EngineRunner {
         justStarted.subtract(spare)
         // An outage of the cluster must not take an agent out of its load balancer while it has other work.
         let (leaderships, stopping) = self.interruptedLeaderWork
-        let delayed: Set<String> = report.addingWaiters(to: self.delayedLeaderWork)
+        let delayed: Set<String> = report.addingWaiters(to: self.delayedLeaderWork.union(standby))
         let interrupted = delayed.union(
             leaderships.isEmpty ? [] : report.addingWaiters(to: leaderships.union(stopping)).subtracting(named ?? [])
         )
@@ -90,7 +90,7 @@ extension EngineRunner {
         let (missing, recent) = (
             (own + counted).first { !working.contains($0) }, counted.first(where: justStarted.contains)
         )
-        let excused = report.addingWaiters(to: standby.union(self.parkedWorkers)).union(spare).union(interrupted)
+        let excused = report.addingWaiters(to: delayed.union(self.parkedWorkers)).union(spare).union(interrupted)
         // Do not count a worker as ready while it makes the agent unhealthy.
         let unsettled = Set(blocked + counted.filter(justStarted.contains))
         let listed = installed.filter { !rules.unlisted.contains($0.name) }

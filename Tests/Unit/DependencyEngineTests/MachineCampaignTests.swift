@@ -199,6 +199,46 @@ import Testing
         #expect(rig.state("leader") == .starting)
     }
 
+    @Test("a worker that also runs without the lease passes on no repair when it loses or gets it")
+    func optionalLease() throws {
+        let mailer = declare(
+            "mailer",
+            needs: ["leader", "server"],
+            policy: RestartPolicy(firstDelay: .seconds(50), jitter: 0)
+        )
+        var rig = try self.leading(declare("server", optional: ["leader"]), mailer, self.worker("other"))
+        rig.started("server", "other")
+        rig.failed("mailer")
+        rig.send(.requestsBounce("lost"), from: "leader")
+        rig.ended("server", "other", "leader")
+        rig.advance(.seconds(1))
+        rig.started("server")
+        self.win(&rig)
+        rig.advance(.seconds(1))
+        rig.ended("server")
+        rig.started("server")
+        #expect(rig.node("server").generation == 3 && rig.retryIn("mailer") == .seconds(48))
+    }
+
+    @Test("a worker that was not selected does not count, even if its park was saved")
+    func unselected() throws {
+        let scheduler = self.worker("scheduler").with(\.startsOnRequest, true).with(\.parkReason, "stopped")
+        #expect(
+            try MachineRig([self.leader, scheduler, self.worker("migrate", isJob: true)]).state("leader") == .starting
+        )
+    }
+
+    @Test("one copy that may start is enough for a worker that requires any of them")
+    func copies() throws {
+        var web = self.worker("web")
+        web.edges.append(InputEdge(name: "copies", kind: .required, valueType: Void.self, isGroup: true))
+        let parked = declare("first", joins: ["copies"]).with(\.parkReason, "stopped")
+        #expect(
+            try MachineRig([self.leader, web, parked, declare("second", joins: ["copies"])]).state("leader")
+                == .starting
+        )
+    }
+
     @Test("an input that is needed only at the start cannot be a leadership", arguments: [false, true])
     func after(isLeaderFirst: Bool) throws {
         let both = [self.leader, declare("scheduler", after: ["leader"])]
@@ -207,8 +247,11 @@ import Testing
         #expect(error?.description.contains("remove .after") == true)
     }
 
-    @Test("a host waits for one duration if the parked workers end with its tenure")
-    func parkedTenants() throws {
+    @Test(
+        "a host waits for one duration if the parked workers end with its tenure, or for an operator",
+        arguments: [false, true]
+    )
+    func parkedTenants(isResumed: Bool) throws {
         var rig = try self.leading()
         let plan = try rig.machine.plan(
             [self.worker("tenant", budget: 1)],
@@ -221,7 +264,11 @@ import Testing
         rig.ended("leader")
         rig.advance(.seconds(29))
         #expect(rig.state("leader") == .backingOff)
-        rig.advance(.seconds(1))
+        if isResumed {
+            try rig.install([self.worker("new")])
+            rig.send(.request(.resume, rig.id("new")))
+        }
+        rig.advance(.seconds(isResumed ? 0 : 1))
         #expect(rig.state("leader") == .starting)
     }
 

@@ -56,11 +56,17 @@ struct RandomHost {
 
     /// Whether a worker would work if this host had the lease.
     var couldWork: Bool {
+        self.hasWorker { name in
+            self.faults[name] == nil && self.notBefore[name] ?? .zero <= self.rig.now
+                && (self.instances[name] ?? nil) == nil
+        }
+    }
+
+    /// Whether a worker and all its inputs meet the condition, and neither an operator nor a quarantine has parked them.
+    private func hasWorker(where condition: (String) -> Bool) -> Bool {
         self.workers.contains { worker in
-            self.withInputs(worker).allSatisfy { name in
-                self.faults[name] == nil && self.notBefore[name] ?? .zero <= self.rig.now
-                    && !self.stopped.contains(name) && !self.quarantined.contains(name)
-                    && (self.instances[name] ?? nil) == nil
+            self.withInputs(worker).allSatisfy {
+                !self.stopped.contains($0) && !self.quarantined.contains($0) && condition($0)
             }
         }
     }
@@ -95,6 +101,12 @@ struct RandomHost {
     mutating func tick() {
         self.rig.advance(.seconds(1))
         self.react()
+        self.rig.advance(.zero)
+        if self.isCampaigning,
+            !self.hasWorker(where: { self.excused.contains($0) || self.notBefore[$0] ?? .zero <= self.rig.now })
+        {
+            self.violation("the host campaigns, although no worker may start")
+        }
         for name in self.declared.map(\.name) {
             if self.rounds[name]?.began != nil, self.rounds[name]?.ends ?? .zero <= self.rig.now { self.endRound(name) }
             if case let end?? = self.instances[name], end <= self.rig.now, self.rounds[name]?.began == nil {

@@ -65,3 +65,27 @@ func leadershipWithoutWork(isParked: Bool, hasServer: Bool, isHealthy: Bool) asy
         #expect(health.isHealthy == isHealthy && health.isReady && health.summary.contains("1 degraded"))
     }
 }
+
+@Test(
+    "a worker that waits for a standby, and for a leadership that therefore has no work, is healthy",
+    .timeLimit(.minutes(1))
+)
+func standbyInput() async throws {
+    let (leader, flag) = (Resource<Void>("leader"), Resource<Void>("flag"))
+    let graph = Graph {
+        Manifold(leader) { BlockedLeadership() }.readiness(.signalled).with(\.form, .permit)
+        Manifold(flag) {
+            ClosureWorker { context in
+                context.waits(for: "its turn", onPurpose: true)
+                await context.stop.wait()
+            }
+        }
+        .readiness(.signalled)
+        Manifold.job("task", needs: leader, flag) { _, _ in }
+    }
+    try await withEngine(graph) { engine in
+        try await until(engine) { $0["leader"]?.degraded != nil }
+        let health = await engine.runner.health(engine.report(), HealthRules(essential: nil))
+        #expect(health.isHealthy && health.isReady)
+    }
+}
