@@ -19,7 +19,8 @@ public struct EngineConfiguration: Sendable, Hashable {
     public var seed: UInt64
     /// Whether the exit of this process ends its container, so that the kernel kills all other processes.
     package var endsContainer = hasProcessIDOne
-    /// Whether the engine ends when it abandons a worker that is not quarantinable, so that the process can restart.
+    /// Whether the engine ends when it abandons a worker of its reloadable graph that is not quarantinable. The process
+    /// can then restart.
     package var endsAfterAbandoning: Bool = false
 
     /// Creates a configuration.

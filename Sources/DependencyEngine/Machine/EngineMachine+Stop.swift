@@ -276,7 +276,7 @@ extension EngineMachine {
         self.report(.abandoned, id, reason: problem)
         self.actions.append(.abandon(id))
         if self.configuration.endsAfterAbandoning, self.state == .running,
-            self.nodes[id].manifold?.isQuarantinable == false
+            self.nodes[id].manifold?.isQuarantinable == false, self.reloadedNames.contains(self.nodes[id].name)
         {
             self.endIfFatal(id, MachineFailure(Verdict.fatal(AbandonedWorker(description: problem))))
         }

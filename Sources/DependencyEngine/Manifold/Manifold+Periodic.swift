@@ -13,9 +13,9 @@ extension Manifold {
     /// Manifold.periodic("cleaner", every: .seconds(60), needs: .database) { try await $0.deleteExpiredSessions() }
     /// ```
     ///
-    /// Rounds never overlap, and missed rounds are skipped. The worker keeps the time of its next round when it
-    /// restarts, but `Engine.bounce(_:)` with its own name begins a round at once. If `work` throws an error, the worker
-    /// is degraded, and tries again as its `RestartPolicy` says.
+    /// Rounds overlap only after a failed liveness check, and missed rounds are skipped. The worker keeps the time of
+    /// its next round when it restarts, but `Engine.bounce(_:)` with its own name begins a round at once. If `work`
+    /// throws an error, the worker is degraded, and tries again as its `RestartPolicy` says.
     ///
     /// A stop lets the round finish within the worker's time to stop, and then cancels it. The loss of a lease cancels
     /// the round at once. **A round that is not finished must throw**, because one that returns has succeeded.

@@ -69,6 +69,7 @@ package struct WorkerSummary: Sendable {
     /// Whether the worker waits only because another holder has the permit.
     package let isActiveElsewhere: Bool
     package let isParkedOnRequest: Bool
+    package let waitsForAbandoned: Bool
     package let failuresInARow: Int
     /// Why the worker is stopping, or why it has stopped if this summary belongs to such an event.
     package var stopReason: StopReason?
@@ -93,6 +94,7 @@ extension EngineMachine {
             isStandby: node.isStandby,
             isActiveElsewhere: node.isOff,
             isParkedOnRequest: node.hold == .parkedOnRequest,
+            waitsForAbandoned: node.waitsForAbandoned,
             failuresInARow: node.failures.inARow,
             stopReason: stopReason
         )

@@ -234,7 +234,7 @@ extension EngineRunner {
             let required = worker.inputs.filter(\.kind.isRequiredAtStart)
             let available = Set(required.filter(\.available).map { $0.group ?? $0.name })
             let missing = required.lazy.map { $0.group ?? $0.name }.first { !available.contains($0) }
-            if missing == nil, worker.abandoned > 0 || worker.degraded != nil {
+            if missing == nil, self.summary(of: name)?.waitsForAbandoned == true || worker.degraded != nil {
                 return outcome(false, "does not run yet: \(worker.reason ?? "")")
             }
             let causes = required.filter { $0.group ?? $0.name == missing }.map {

@@ -32,13 +32,18 @@ import Testing
         #expect(rig.state("worker") == .starting && rig.node("worker").abandonedCount == 1)
     }
 
-    @Test("a controller ends instead of waiting for its own worker, but not for a plugin's", arguments: [false, true])
-    func controller(isPlugin: Bool) throws {
+    @Test(
+        "a controller ends instead of waiting for its own worker, but not for a plugin's",
+        arguments: ["own", "plugin", "installed"]
+    )
+    func controller(kind: String) throws {
+        let isPlugin = kind != "own"
         var configuration = EngineConfiguration(seed: 1)
         configuration.endsAfterAbandoning = true
         var rig = try MachineRig(running: false)
         rig.machine = EngineMachine(configuration: configuration)
-        try rig.install([declare("worker").with(\.isQuarantinable, isPlugin)])
+        try rig.install([declare("worker").with(\.isQuarantinable, kind == "plugin")])
+        if kind != "installed" { rig.machine.reloadedNames = ["worker"] }
         rig.send(.run)
         rig.started("worker")
         rig.send(.request(.bounce, rig.id("worker")))
