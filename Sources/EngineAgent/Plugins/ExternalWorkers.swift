@@ -46,6 +46,12 @@ package struct ExternalWorkers: Sendable {
     /// The problem and the remedy for each plugin that was rejected at the start or the latest reload.
     package var rejections: [String] { self.current.refused.map(\.reason.asOneLine) }
 
+    /// The rejections, and a line for each shared object whose new version needs a restart.
+    var unappliedChanges: [String] {
+        let replaced: [String] = self.current.versions.filter(\.value.needsRestart).keys.sorted()
+        return self.rejections + replaced.map { PluginRejection(plugin: $0, reason: .needsRestart).description }
+    }
+
     var warnings: [String] { self.current.warnings + self.current.missingParts }
 
     /// Throws an error with all `rejections`, if there are any.

@@ -120,7 +120,7 @@ extension AgentRequests {
             throw ConfigurationError(KnownSecrets.hide(in: "nothing has changed: \(error.readableText)"))
         }
         for warning in result.warnings { notify("warning: \(warning)") }
-        let failures: [String] = result.failures + (self.control.plugins?.rejections.map { "\($0)" } ?? [])
+        let failures: [String] = result.failures + (self.control.plugins?.unappliedChanges ?? [])
         let affected = waits ? await self.runner.changed(since: before) : []
         let watched = await self.runner.withDependents(affected).compactMap { before[$0] }
         let outcome = try await self.outcome(of: affected, since: watched, mustStop: false, notify: notify)

@@ -10,7 +10,7 @@ struct ReloadControllerCommand: AsyncParsableCommand {
         commandName: "reload",
         abstract: "Make the controller on this host read its settings and plugins again.",
         discussion: """
-            Exit status: 0 if all changes are in effect, 78 if the settings are invalid, and 1 otherwise. If a setting needs \
+            Exit status: 0 if all changes are in effect, 78 if the settings are invalid, and 1 otherwise. If a change needs \
             a restart, or a plugin is rejected, the other changes still apply. Run this as root or as the controller's user.
             """
     )

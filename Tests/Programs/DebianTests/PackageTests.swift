@@ -27,6 +27,9 @@ import Testing
             await holdfast lease claim db --holder a --for 1h
             old=$(show MainPID)
             systemctl stop holdfastd@3
+            # A change that needs a restart must not keep the package from restarting the controller.
+            sed -i '1s/{/{"metrics-public": true,/' /var/lib/holdfast/1/holdfastd.json
+            fails 1 systemctl reload holdfastd@1
             dpkg -i holdfast.deb
             [ $(show MainPID) != $old -a $(show ActiveState holdfastd@3) = inactive ]
             await holdfast lease check db --holder a

@@ -184,7 +184,7 @@ struct PackagedPluginTests {
             systemctl reload holdfastd@1
             why audit ': ready'
             echo >>/plugins/Audit.so
-            systemctl reload holdfastd@1
+            fails 1 systemctl reload holdfastd@1
             await 'holdfast engine plugins | grep "needs a restart"'
             [ $(show NRestarts) = 0 ]
 

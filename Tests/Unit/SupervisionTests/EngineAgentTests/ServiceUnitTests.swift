@@ -14,10 +14,10 @@ func controllerUnit() throws {
             "RequiresMountsFor=/var/lib/holdfast/%i/data",
         ],
         runCommand: "/usr/bin/holdfastd run --config /var/lib/holdfast/%i/holdfastd.json",
-        reloadCommand: "/usr/bin/holdfastd reload --config /var/lib/holdfast/%i/holdfastd.json",
+        reloadCommand:
+            "/bin/sh -c '/usr/bin/holdfastd reload --config /var/lib/holdfast/%i/holdfastd.json; status=$$?; /usr/bin/holdfastd check --config /var/lib/holdfast/%i/holdfastd.json && exit $$status'",
         settings: [
-            "# After an upgrade, this also shows whether the new release would start with these files.",
-            "ExecReload=/usr/bin/holdfastd check --config /var/lib/holdfast/%i/holdfastd.json",
+            "# The check in the reload shows whether a restart would succeed. After an upgrade, it is that of the new release.",
             "User=holdfast", "# A core dump contains the private key, and delays the restart.", "LimitCORE=0",
             "StateDirectory=holdfast/%i",
         ]
