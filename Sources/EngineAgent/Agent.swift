@@ -85,8 +85,13 @@ extension Agent {
 public struct LinkedPlugin: Sendable {
     let name: String
     let type: any EnginePlugin.Type
+    let inputs: [InputEdge]
 
     /// Gives a plugin the name that reports show as the origin of its workers. Its settings are under the key
     /// `plugins.NAME`.
-    public init(_ name: String, _ type: any EnginePlugin.Type) { (self.name, self.type) = (name, type) }
+    ///
+    /// Each worker of the plugin also needs the inputs in `needs:`, as with `Graph.needing(_:)`.
+    public init<each I: Input>(_ name: String, _ type: any EnginePlugin.Type, needs input: repeat each I) {
+        (self.name, self.type, self.inputs) = (name, type, Manifold.edges(repeat each input))
+    }
 }

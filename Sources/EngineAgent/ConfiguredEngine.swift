@@ -88,6 +88,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
             try Setting.declare(settings.value, latest: { latest().value }, graph: self.graph)
             for plugin in self.linkedPlugins {
                 try settings.graph(of: plugin.type, named: plugin.name, origin: plugin.name, latest: latest)
+                    .needing(edges: plugin.inputs)
             }
         }
         var contents = contents

@@ -63,6 +63,9 @@ package struct InputEdge: Sendable {
     /// Set if the input is a `Setting`. Such an input has a value of its own, and depends on no manifold.
     private(set) var setting: DeclaredSetting?
 
+    /// How many of the manifold's innermost scopes the search for this name leaves out.
+    var skippedScopes: Int = 0
+
     /// Whether the input is the engine itself.
     private(set) var isEngine = false
 

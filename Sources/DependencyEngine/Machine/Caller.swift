@@ -46,7 +46,7 @@ extension EngineMachine {
         guard let manifold = self.nodes[id].manifold else { return .creator }
         return Caller(
             scopes: self.nameResolver().scopes(from: manifold.prefix),
-            edges: manifold.edges,
+            edges: manifold.edges.filter { $0.skippedScopes == 0 },
             prefixes: manifold.prefixes,
             tenures: self.nodes[id].installTenures
         )

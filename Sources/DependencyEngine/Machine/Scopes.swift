@@ -46,9 +46,10 @@ struct ScopeDeclaration: Sendable {
             scopes[block.prefix]?.block.neighbours += neighbours
         }
         for manifold in graph.manifolds {
-            guard let own = manifold.prefix else { continue }
             for prefix in manifold.prefixes { scopes[prefix]?.names.insert(manifold.name) }
-            for edge in manifold.edges where edge.isGroup { scopes[own]?.groups.insert(edge.declaredName) }
+            for edge in manifold.edges where edge.isGroup {
+                if let own = manifold.scope(of: edge) { scopes[own]?.groups.insert(edge.declaredName) }
+            }
         }
         return scopes
     }
@@ -109,8 +110,11 @@ struct NameResolver {
         let scopes = self.scopes(from: prefix)
         var manifold = declared
         for (index, edge) in declared.edges.enumerated() {
+            let own: String? = declared.scope(of: edge)
             manifold.edges[index].name =
-                edge.isGroup ? "\(prefix)/\(edge.declaredName)" : self.fullName(of: edge.declaredName, in: scopes)
+                edge.isGroup
+                ? own.map { "\($0)/\(edge.declaredName)" } ?? edge.declaredName
+                : self.fullName(of: edge.declaredName, in: own == prefix ? scopes : self.scopes(from: own))
         }
         for (index, edge) in declared.groups.enumerated() {
             manifold.groups[index].group = self.fullName(ofGroup: edge.declaredName, in: scopes)

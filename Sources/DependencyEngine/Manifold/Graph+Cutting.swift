@@ -16,19 +16,23 @@ extension Graph {
 
     /// Returns the manifolds with these names or prefixes, and the inputs that they reach through followed kinds.
     package func names(withInputsOf roots: [String], isFollowed: (InputKind) -> Bool) throws -> Set<String> {
+        var matches: [String] = []
+        for root in roots {
+            let own = self.names.filter { $0 == root || $0.hasPrefix("\(root)/") }
+            guard !own.isEmpty else { throw EngineError.unknownManifold(root, among: self.names.sorted()) }
+            matches += own
+        }
+        return self.names(withInputsOfManifolds: matches, isFollowed: isFollowed)
+    }
+
+    func names(withInputsOfManifolds roots: [String], isFollowed: (InputKind) -> Bool) -> Set<String> {
         let resolved = self.resolvedManifolds
         let edges = Dictionary(resolved.map { ($0.name, $0.edges) }, uniquingKeysWith: +)
         var members: [String: [String]] = [:]
         for manifold in resolved {
             for edge in manifold.groups { members[edge.group, default: []].append(manifold.name) }
         }
-        var work: [String] = []
-        for root in roots {
-            let matches = self.names.filter { $0 == root || $0.hasPrefix("\(root)/") }
-            guard !matches.isEmpty else { throw EngineError.unknownManifold(root, among: self.names.sorted()) }
-            work += matches
-        }
-        var found: Set<String> = []
+        var (found, work): (Set<String>, [String]) = ([], roots)
         while let name = work.popLast() {
             guard let own = edges[name], found.insert(name).inserted else { continue }
             for edge in own where isFollowed(edge.kind) {

@@ -94,8 +94,7 @@ public struct Graph: Sendable, ExpressibleByArrayLiteral {
 
     /// Returns a copy that belongs to a plugin. Its workers can be quarantined.
     package func ofPlugin(_ origin: String) -> Graph {
-        var graph = self
-        graph.manifolds = self.manifolds.map { $0.origin(origin).quarantinable() }
+        var graph = self.quarantinable().changing { $0.origin = origin }
         for index in graph.blocks.indices { graph.blocks[index].origin = origin }
         return graph
     }

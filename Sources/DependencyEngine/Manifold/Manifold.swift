@@ -247,6 +247,9 @@ extension Manifold {
     /// `tenants/north/mailer`. Nil outside such blocks.
     var prefix: String? { self.prefixes.last }
 
+    /// The prefix of the scope in which the search for an input begins.
+    func scope(of edge: InputEdge) -> String? { self.prefixes.dropLast(edge.skippedScopes).last }
+
     package var isJob: Bool { self.form == .job }
 
     package var policy: RestartPolicy {
