@@ -86,9 +86,13 @@ public struct LinkedPlugin: Sendable {
     let name: String
     let type: any EnginePlugin.Type
     let inputs: [InputEdge]
+    /// The file of a shared object.
+    var file: String?
+
+    var origin: String { self.file ?? self.name }
 
     /// Gives a plugin the name that reports show as the origin of its workers. Its settings are under the key
-    /// `plugins.NAME`.
+    /// `plugins.NAME`, where an operator can also turn it off, or run it several times.
     ///
     /// Each worker of the plugin also needs the inputs in `needs:`, as with `Graph.needing(_:)`.
     public init<each I: Input>(_ name: String, _ type: any EnginePlugin.Type, needs input: repeat each I) {

@@ -70,11 +70,11 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
 
     /// Reads the plugin directory, and decodes the settings of all plugins.
     private func readPlugins(addingTo settings: inout LoadedSettings<Settings>) throws -> ExternalWorkers.Contents? {
-        for plugin in self.linkedPlugins { try settings.addPlugin(plugin.name, plugin.type) }
+        for plugin in self.linkedPlugins { try settings.addPlugin(plugin) }
         if let plugins = self.control.plugins { return try plugins.read(addingTo: &settings) }
         guard let name = settings.unknownPlugins.first else { return nil }
         throw ConfigurationError(
-            "\(settings.path ?? ""): there is no plugin for \"plugins.\(name)\": correct the name, or start the agent with a directory of plugins"
+            "\(settings.path ?? "the settings"): there is no plugin for \"plugins.\(name)\": correct the name; \(settings.listOfPlugins)"
         )
     }
 
@@ -86,15 +86,10 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
         let (engine, loaded, latest) = (self.control.engine, self.loaded, self.latest)
         let own = try Graph {
             try Setting.declare(settings.value, latest: { latest().value }, graph: self.graph)
-            for plugin in self.linkedPlugins {
-                try settings.graph(of: plugin.type, named: plugin.name, origin: plugin.name, latest: latest)
-                    .needing(edges: plugin.inputs)
-            }
+            for plugin in self.linkedPlugins { try settings.graph(of: plugin, latest: latest) }
         }
         var contents = contents
-        try await contents?.declare(beside: own, in: engine) {
-            try settings.graph(of: $0.type, named: $0.name, origin: $1, latest: latest)
-        }
+        try await contents?.declare(beside: own, in: engine) { try settings.graph(of: $0, latest: latest) }
         if let contents { programConsole.withLock { $0 }?.align(contents.graph.names) }
         for name in settings.secretVariables { unsetenv(name) }
         // If no program declares a lease, leave out the worker that connects to the cluster, so that it cannot affect
@@ -130,6 +125,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
     package func reload(_ given: LoadedSettings<Settings>) async throws -> ReloadResult {
         var given = given
         let plugins = try self.readPlugins(addingTo: &given)
+        try given.checkRemovedInstances(since: self.settings)
         let (old, restartKeys, liveKeys) = (
             self.settings, self.settings.restartKeys + given.restartKeys, given.liveKeys
         )

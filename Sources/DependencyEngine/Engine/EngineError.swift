@@ -128,11 +128,16 @@ extension EngineError {
 
 // A site has the form `Module/File.swift:line`.
 extension EngineError {
-    package static func duplicate(name: String, site: String, existing: String) -> Self {
+    /// The remedy if a plugin declares a name or a prefix that is in use.
+    private static var remedyForPlugin: String {
+        #"run a plugin as an instance, which has names of its own: "plugins": {"NAME/main": {}}"#
+    }
+
+    package static func duplicate(name: String, site: String, existing: String, isOfPlugin: Bool = false) -> Self {
         let problem =
-            site == existing
+            site == existing && !isOfPlugin
             ? "is listed twice or already installed; to replace it, uninstall it first"
-            : "is already installed from \(existing); give one of them another name"
+            : "is already installed from \(existing); \(isOfPlugin ? Self.remedyForPlugin : "give one of them another name")"
         return Self(.nameInUse, [name], "manifold \(name) declared at \(site) \(problem)")
     }
 
@@ -144,12 +149,9 @@ extension EngineError {
         )
     }
 
-    package static func prefixInUse(_ prefix: String, declaration: String) -> Self {
-        Self(
-            .nameInUse,
-            [prefix],
-            "the prefix \(prefix) was already declared \(declaration); change that declaration, or use another prefix"
-        )
+    package static func prefixInUse(_ prefix: String, declaration: String, isOfPlugin: Bool = false) -> Self {
+        let remedy: String = isOfPlugin ? Self.remedyForPlugin : "change that declaration, or use another prefix"
+        return Self(.nameInUse, [prefix], "the prefix \(prefix) was already declared \(declaration); \(remedy)")
     }
 
     /// - Parameter steps: each of these manifolds needs the next one. The first and the last are the same.

@@ -39,8 +39,11 @@ extension EngineMachine {
         for (index, manifold) in manifolds.enumerated() {
             let name = manifold.name
             let sameName = indices.updateValue(index, forKey: name).map { manifolds[$0] }
-            let existing = (self.futureManifold(name, without: leaving) ?? sameName)?.site
-            if let existing { throw .duplicate(name: name, site: manifold.site, existing: existing) }
+            guard let existing = self.futureManifold(name, without: leaving) ?? sameName else { continue }
+            let isOfPlugin: Bool =
+                manifold.origin != existing.origin
+                && [manifold, existing].contains { $0.origin != nil && !$0.isFromFile }
+            throw .duplicate(name: name, site: manifold.site, existing: existing.site, isOfPlugin: isOfPlugin)
         }
         return indices
     }

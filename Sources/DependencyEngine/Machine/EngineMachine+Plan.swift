@@ -188,7 +188,7 @@ extension EngineMachine {
                 throw .badName(prefix, site: block.site, remedy: "each slash in a prefix must stand between two names")
             }
             if let first = seen.updateValue(block, forKey: prefix) {
-                throw ScopeDeclaration(block: first, owner: owner).conflict
+                throw ScopeDeclaration(block: first, owner: owner).conflict(isOfPlugin: first.origin != block.origin)
             }
             guard let scope = self.scopes[prefix], !plan.previousPrefixes.contains(prefix) else { continue }
             if let first = scope.declaration { throw first.conflict }

@@ -55,11 +55,13 @@ struct ScopeDeclaration: Sendable {
     }
 
     /// The error for another declaration that wants to use this prefix.
-    var conflict: EngineError {
+    var conflict: EngineError { self.conflict(isOfPlugin: false) }
+
+    func conflict(isOfPlugin: Bool) -> EngineError {
         let owner =
             self.block.origin.map { "by the plugin \($0)" }
             ?? (self.owner == .runTime ? "at run time" : "by the main graph")
-        return .prefixInUse(self.block.prefix, declaration: "\(owner) (\(self.block.site))")
+        return .prefixInUse(self.block.prefix, declaration: "\(owner) (\(self.block.site))", isOfPlugin: isOfPlugin)
     }
 }
 

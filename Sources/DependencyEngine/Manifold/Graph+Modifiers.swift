@@ -15,6 +15,18 @@ extension Graph {
     /// Returns a copy in which every manifold is `Manifold.quarantinable()`.
     public func quarantinable() -> Graph { self.changing { $0.isQuarantinable = true } }
 
+    /// Returns the graph of a plugin in a scope of its own. A group that it needs, but has no member of, is the group
+    /// outside that scope.
+    package func asInstance(named name: String) -> Graph {
+        let joined: Set<String> = Set(self.manifolds.flatMap(\.groups).map(\.declaredName))
+        return Graph(prefix: name) { self }.changing { manifold in
+            for (index, edge) in manifold.edges.enumerated()
+            where edge.isGroup && manifold.scope(of: edge) == name && !joined.contains(edge.declaredName) {
+                manifold.edges[index].skippedScopes += 1
+            }
+        }
+    }
+
     package func needing(edges: [InputEdge]) -> Graph {
         edges.reduce(self) { graph, edge in
             guard edge.isDependency else { return graph.changing { $0.settings += edge.setting.map { [$0] } ?? [] } }

@@ -57,13 +57,13 @@ extension ExternalWorkers {
         mutating func declare(
             beside own: Graph,
             in engine: Engine,
-            graph: (LinkedPlugin, _ origin: String) throws -> Graph
+            graph: (LinkedPlugin) throws -> Graph
         ) async throws {
             let hasCluster = own.names.contains(Resource<any ProgramLeases>.programLeases.name)
             if let rules = self.source.rules { return try self.declare(rules, hasCluster: hasCluster) }
             for (name, version) in self.versions {
                 guard let plugin = version.sharedObject else { continue }
-                do { self.versions[name]?.graph = try graph(plugin, name) } catch {
+                do { self.versions[name]?.graph = try graph(plugin) } catch {
                     // If a version of the plugin already runs, make the whole reload fail. Rejecting only this plugin
                     // would leave its old workers running with the new settings.
                     guard self.previous[name] == nil else { throw error }

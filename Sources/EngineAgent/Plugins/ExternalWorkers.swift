@@ -110,13 +110,16 @@ package struct ExternalWorkers: Sendable {
         }
         for (name, version) in contents.versions.sorted(by: { $0.key < $1.key }) {
             guard let plugin = version.sharedObject else { continue }
-            do { try settings.addPlugin(plugin.name, plugin.type) } catch {
+            do { try settings.addPlugin(plugin) } catch {
                 guard contents.previous[name] == nil else { throw error }
                 contents.reject(name, ConfigurationError("plugin \(name) cannot be used: \(error.readableText)"))
             }
         }
-        for name in settings.unknownPlugins where !contents.refused.contains(where: { $0.name == "\(name).so" }) {
-            contents.warnings.append("the configuration contains settings for a plugin that does not exist: \(name)")
+        for name in settings.unknownPlugins
+        where !contents.refused.contains(where: { $0.name == "\(name.prefix { $0 != "/" }).so" }) {
+            contents.warnings.append(
+                "the configuration contains settings for a plugin that does not exist: \(name); \(settings.listOfPlugins)"
+            )
         }
         return contents
     }
@@ -198,10 +201,11 @@ package struct ExternalWorkers: Sendable {
             return old
         }
         do {
-            let plugin = LinkedPlugin(
+            var plugin = LinkedPlugin(
                 String(file.name.dropLast(".so".count)),
                 try loader.load(file, faults: self.faults)
             )
+            plugin.file = file.name
             return Version(checksum: file.checksum, sharedObject: plugin)
         } catch let error as PluginRejection where error.reason == .needsRestart {
             guard var old else { throw error }

@@ -10,12 +10,14 @@ package import Logging
 package struct LoadedSettings<Settings: AgentSettings>: Sendable {
     package private(set) var value: Settings
     package private(set) var logLevel: Logger.Level
-    /// The undecoded settings of each plugin, from the key `plugins` of the settings file.
-    private var givenPlugins = JSONObject()
+    /// The undecoded settings of each plugin and instance, from the key `plugins`.
+    private(set) var givenPlugins = JSONObject()
     /// The plugins whose settings have been decoded.
-    private var pluginTypes: [String: any EnginePlugin.Type] = [:]
-    private var byKey: [SettingKey: DecodedSetting]
-    private let sources: SettingsSources
+    var plugins: [LinkedPlugin] = []
+    /// Their instances, by name.
+    var instances: [String: PluginInstance] = [:]
+    var byKey: [SettingKey: DecodedSetting]
+    let sources: SettingsSources
 
     /// Reads and checks the settings file at `path`, if there is one, and the environment variables and systemd
     /// credentials for the agent with this name.
@@ -39,8 +41,8 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
         // Treat the key `plugins` as the settings of plugins, unless the agent's own settings type has a key with this
         // name.
         if self.byKey[["plugins"]] == nil {
-            guard let plugins = (sources.file["plugins"] ?? [:]).object, plugins.allSatisfy({ $0.value.object != nil })
-            else {
+            let given: JSONValue? = try decoder.part("plugins", given: sources.file["plugins"]).given
+            guard let plugins = (given ?? [:]).object else {
                 throw ConfigurationError("\"plugins\" must be an object that contains an object for each plugin")
             }
             self.givenPlugins = plugins
@@ -48,65 +50,7 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
         try self.checkListedKeys()
     }
 
-    /// Decodes the settings of a plugin, which then follow the same rules as the agent's own.
-    package mutating func addPlugin(_ name: String, _ type: any EnginePlugin.Type) throws {
-        try self.addPlugin(name, type, keeping: [:])
-    }
-
-    private mutating func addPlugin<Plugin: EnginePlugin>(
-        _ name: String,
-        _ type: Plugin.Type,
-        keeping kept: [SettingKey: DecodedSetting]
-    )
-        throws(ConfigurationError)
-    {
-        guard self.pluginTypes[name] == nil else {
-            throw ConfigurationError("two plugins are called \(name): remove one of them")
-        }
-        var (decoder, new) = (SettingsDecoder(self.sources), self)
-        decoder.kept = kept
-        do {
-            _ = try decoder.part("plugins", given: [:]).part(name, given: self.givenPlugins[name] ?? [:]).decode(
-                Plugin.Settings.self
-            )
-            new.byKey.merge(decoder.results.settings.filter { $0.key.count > 1 }) { kept, _ in kept }
-            try new.checkListedKeys()
-        } catch {
-            throw ConfigurationError(KnownSecrets.hide(in: "\(self.path ?? "the settings"): \(error.readableText)"))
-        }
-        new.pluginTypes[name] = type
-        self = new
-    }
-
-    /// Returns the graph of workers of a plugin that was added with `addPlugin`. The running workers later read their
-    /// current settings from `latest`.
-    package func graph<Plugin: EnginePlugin>(
-        of type: Plugin.Type,
-        named name: String,
-        origin: String,
-        latest: @escaping @Sendable () -> Self
-    )
-        throws -> Graph
-    {
-        let read = { @Sendable (all: Self) in all.byKey[["plugins", name]]?.value as? Plugin.Settings }
-        let graph = try attributingCrashes(to: origin) {
-            Result {
-                try Setting.declare(
-                    read(self) ?? .init(),
-                    latest: { read(latest()) },
-                    graph: Plugin.graph
-                )
-            }
-        }.get()
-        return graph.ofPlugin(origin)
-    }
-
-    /// The names under `plugins` that belong to no plugin.
-    package var unknownPlugins: [String] {
-        self.givenPlugins.map(\.key).filter { self.pluginTypes[$0] == nil }.sorted()
-    }
-
-    private func checkListedKeys() throws {
+    func checkListedKeys() throws {
         if let key = self.restartKeys.first(where: self.isInList) {
             throw ConfigurationError(
                 "restartKeys cannot contain \"\(key.dotted)\", because elements can move: name the whole list"
@@ -144,14 +88,13 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
         }.keys.sorted { $0.dotted < $1.dotted }
     }
 
-    /// The plugin whose settings contain `key`. Nil for a key of the agent itself.
-    func plugin(with key: SettingKey) -> (name: String, type: any EnginePlugin.Type)? {
-        key.count > 1 && key[0] == "plugins" ? self.pluginTypes[key[1]].map { (key[1], $0) } : nil
-    }
-
-    /// Returns the key without the positions in lists, and without the keys of dictionaries.
+    /// Returns the key without the positions in lists, the keys of dictionaries and the names of instances.
     func pattern(of key: SettingKey) -> SettingKey {
-        key.indices.map { self.byKey[Array(key.prefix($0))]?.value is any Collection ? "*" : key[$0] }
+        var pattern: SettingKey = key.indices.map {
+            self.byKey[Array(key.prefix($0))]?.value is any Collection ? "*" : key[$0]
+        }
+        if let instance = self.instance(with: key) { pattern[1] = instance.plugin.name }
+        return pattern
     }
 
     private func isInList(_ key: SettingKey) -> Bool {
@@ -161,9 +104,10 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
     /// Returns these settings with the old values of some keys. Throws if that combination is not valid.
     package func keeping(_ keys: [SettingKey], of old: Self) throws -> Self {
         guard !keys.isEmpty else { return self }
-        let kept = old.byKey.filter { keys.contains(where: $0.key.starts) }
+        let roots: Set<SettingKey> = Set(keys)
+        let kept = old.byKey.filter { key, _ in (0...key.count).contains { roots.contains(Array(key.prefix($0))) } }
         var new = try Self(self.sources, keeping: kept)
-        for (name, type) in self.pluginTypes { try new.addPlugin(name, type, keeping: kept) }
+        for plugin in self.plugins { try new.addPlugin(plugin, keeping: kept) }
         return new
     }
 
@@ -171,7 +115,9 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
     package var secretVariables: [String] {
         // The agent does not know which settings of a rejected plugin are secret, so it treats all environment
         // variables for plugins as secret.
-        self.sources.variables.keys.filter { $0.hasPrefix("PLUGINS_") }.map { self.sources.prefix + $0 }
+        self.sources.variables.keys.filter { $0 == "PLUGINS" || $0.hasPrefix("PLUGINS_") }.map {
+            self.sources.prefix + $0
+        }
             + self.byKey.filter { $1.value is Secret }.keys.flatMap { key in
                 (1...key.count).flatMap { self.sources.variables(revealing: Array(key.prefix($0))) }
             }
@@ -180,7 +126,7 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
     /// A warning for each environment variable that begins with the agent's prefix but has no effect, and for each
     /// secret that is too short to hide.
     package var warnings: [String] {
-        let used = Set(self.byKey.keys.map(\.variableName))
+        let used = Set(self.byKey.keys.map(\.variableName) + ["PLUGINS"])
         let unused: [String] = self.sources.variables.keys.sorted().filter { !used.contains($0) }.map {
             "the variable \(self.sources.prefix)\($0) matches no setting: 'check --show' lists the settings"
         }

@@ -43,7 +43,7 @@ struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
     private(set) var key: SettingKey = []
     private(set) var source = SettingOrigin.file
     private(set) var defaultValue: Any?
-    private var given: JSONValue?
+    private(set) var given: JSONValue?
     /// The text of an environment variable or a systemd credential. The type of the setting decides how it is parsed.
     private var text: String?
 
@@ -85,6 +85,25 @@ struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
             self.results.settings[self.key, default: .init()].value = value
             return value
         } catch { throw self.explain(error, for: type) }
+    }
+
+    /// Decodes the settings of a plugin. Returns false if the operator has turned it off.
+    ///
+    /// - Parameter file: the settings from the file, which stay if a variable only turns the plugin on.
+    func decode<Plugin: EnginePlugin>(plugin: Plugin.Type, file: JSONObject?) throws -> Bool {
+        if let given = self.given, given.object == nil {
+            guard let isOn = try? self.simpleValue(Bool.self) as? Bool else {
+                throw self.explain(
+                    SettingProblem("must be an object with the plugin's settings, or false"),
+                    for: Bool.self
+                )
+            }
+            guard isOn else { return try self.decode(Bool.self) }
+        }
+        var decoder: SettingsDecoder = self
+        (decoder.given, decoder.text) = (.object(self.given?.object ?? file ?? [:]), nil)
+        _ = try decoder.decode(Plugin.Settings.self)
+        return true
     }
 
     private func make<Value: Decodable>(_ type: Value.Type) throws -> Value {

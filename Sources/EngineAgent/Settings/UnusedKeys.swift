@@ -16,9 +16,11 @@ extension ConfiguredEngine {
     func unusedKeys(among keys: [SettingKey], reverting: ([SettingKey]) throws -> LoadedSettings<Settings>) async
         -> [SettingKey]
     {
+        let new: LoadedSettings<Settings> = self.settings
+        // The key of a whole plugin changes when an operator turns it on or off.
+        let keys: [SettingKey] = keys.filter { $0.count != 2 || new.instance(with: $0) == nil }
         guard !keys.isEmpty else { return [] }
         let areInstalledCurrent: @Sendable () -> Bool = await self.control.engine.runner.checkOfInstalledSettings()
-        let new: LoadedSettings<Settings> = self.settings
         let trials: [SettingKey: [SettingKey]] = Dictionary(grouping: keys) {
             keys.count > Self.mostSingleTrials ? new.pattern(of: $0) : $0
         }
@@ -35,9 +37,7 @@ extension ConfiguredEngine {
     /// Returns the graph of the agent or the plugin that has this key.
     private func declare(_ settings: LoadedSettings<Settings>, for key: SettingKey) throws -> Graph {
         let latest: @Sendable () -> LoadedSettings<Settings> = self.latest
-        guard let plugin = settings.plugin(with: key) else {
-            return try Setting.declare(settings.value, latest: { latest().value }, graph: self.graph)
-        }
-        return try settings.graph(of: plugin.type, named: plugin.name, origin: plugin.name, latest: latest)
+        if let instance = settings.instance(with: key) { return try settings.graph(of: instance, latest: latest) }
+        return try Setting.declare(settings.value, latest: { latest().value }, graph: self.graph)
     }
 }

@@ -12,10 +12,11 @@ package struct CredentialOptions: ParsableArguments {
             valueName: "key=file"
         ),
         transform: { argument in
-            guard let match = argument.wholeMatch(of: /([\w.\-]+)=(.+)/) else {
+            guard let match = argument.wholeMatch(of: /([\w.\-\/]+)=(.+)/) else {
                 throw ValidationError("write KEY=FILE")
             }
-            return "\(match.1):\(URL(filePath: String(match.2)).absoluteURL.path)"
+            // The key of a plugin's instance has a slash, which the name of a credential cannot have.
+            return "\(match.1.replacing("/", with: "-")):\(URL(filePath: String(match.2)).absoluteURL.path)"
         }
     )
     var entries: [String] = []
