@@ -58,8 +58,10 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
                 logger: logger
             )
         }
+        let loaded: Locked<LoadedSettings<Settings>> = .init(settings)
+        control.pluginInstances = { loaded.withLock { $0.instances } }
         self.select = select
-        (self.control, self.graph, self.linkedPlugins, self.loaded) = (control, graph, linkedPlugins, Locked(settings))
+        (self.control, self.graph, self.linkedPlugins, self.loaded) = (control, graph, linkedPlugins, loaded)
         do {
             var settings = settings
             let plugins = try self.readPlugins(addingTo: &settings)

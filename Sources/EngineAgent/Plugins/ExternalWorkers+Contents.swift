@@ -21,6 +21,8 @@ extension ExternalWorkers {
         var previous: [String: Version] = [:]
         var versions: [String: Version] = [:]
         var refused: [PluginReport.Refused] = []
+        /// The shared objects that this agent cannot load.
+        var ignored: [PluginReport.Refused] = []
         var warnings: [String] = []
         /// What the programs need but cannot find on this host. Only the command `check` shows this list.
         var missingParts: [String] = []

@@ -41,7 +41,7 @@ package struct ExternalWorkers: Sendable {
         (self.loader, self.faults, self.logger) = (loader, faults, logger)
     }
 
-    private var current: Contents { self.installed.withLock { $0 } ?? Contents(source: self.source) }
+    var current: Contents { self.installed.withLock { $0 } ?? Contents(source: self.source) }
 
     /// The problem and the remedy for each plugin that was rejected at the start or the latest reload.
     package var rejections: [String] { self.current.refused.map(\.reason.asOneLine) }
@@ -57,22 +57,6 @@ package struct ExternalWorkers: Sendable {
     /// Throws an error with all `rejections`, if there are any.
     package func requireAll() throws(ConfigurationError) {
         try self.current.requireAll()
-    }
-
-    var report: PluginReport {
-        let current = self.current
-        var report = PluginReport(directory: self.source.directory)
-        report.loaded = current.versions.sorted { $0.key < $1.key }.map { name, version in
-            var loaded = PluginReport.Loaded(
-                name: name,
-                manifolds: version.graph.names,
-                checksum: String(version.checksum, radix: 16)
-            )
-            loaded.needsRestart = version.needsRestart
-            return loaded
-        }
-        report.refused = current.refused
-        return report
     }
 
     package var programs: [ProgramEntry] { self.current.programs }
@@ -169,6 +153,12 @@ package struct ExternalWorkers: Sendable {
         }
         let others = self.source.file == nil ? try? directory.list(suffixes: [".yaml", ".yml"]) : nil
         contents.warnings += ProgramFiles.warnings(aboutIgnored: others ?? [])
+        if self.loader == nil, self.source.rules == nil {
+            contents.ignored = ((try? directory.list()) ?? []).map {
+                .init(name: $0, reason: "only holdfastd loads shared objects: link this plugin into the agent instead")
+            }
+            contents.warnings += contents.ignored.map { "ignoring \($0.name), because \($0.reason)" }
+        }
         contents.warnings += self.source.ignored.map {
             "ignoring \($0), because there is also \(self.source.path): remove one of them"
         }

@@ -23,6 +23,8 @@ package struct EngineControl: Sendable {
     package var faults: FaultHistory?
     /// The plugins, if the agent has a directory for them.
     package var plugins: ExternalWorkers?
+    /// Returns the instances of the Swift plugins, by name.
+    var pluginInstances: @Sendable () -> [String: PluginInstance] = { [:] }
     /// The workers that only observe other workers. They have so many inputs that they would clutter the output of
     /// `engine graph`. So that command shows them only if they fail, or if the user asks for them.
     package var observers: Set<String> = []
@@ -94,7 +96,7 @@ package struct EngineControl: Sendable {
         }
         switch method {
         case .report: return try await self.engine.detailedReport(within: .seconds(1)).encoded
-        case .plugins: return try (self.plugins?.report ?? PluginReport()).encoded
+        case .plugins: return try await self.pluginReport().encoded
         case .why:
             let explanation = try await self.engine.runner.labelled(self.engine.why(name))
             let crash = self.faults?.lastCrash(of: explanation).map { "\n\($0)" } ?? ""

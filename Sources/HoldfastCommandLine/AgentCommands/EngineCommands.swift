@@ -132,7 +132,7 @@ struct PluginsCommand<Address: EngineAddress>: AsyncParsableCommand {
     static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "plugins",
-            abstract: "List the plugins, and why some of them were not loaded."
+            abstract: "List the plugins and their instances with their states, and why some of them were not loaded."
         )
     }
 
@@ -141,12 +141,14 @@ struct PluginsCommand<Address: EngineAddress>: AsyncParsableCommand {
     @concurrent func run() async throws { try await self.options.printResponse(.plugins, text: Self.text) }
 
     private static func text(_ plugins: PluginReport) -> String {
-        guard let directory = plugins.directory else { return "no plugin directory is configured" }
-        let loaded = plugins.loaded.map {
-            [$0.name, $0.needsRestart ? "changed, needs a restart" : "loaded", $0.manifolds.joined(separator: ", ")]
+        let loaded = plugins.loaded.map { plugin in
+            let state: String = (plugin.state ?? "loaded") + (plugin.needsRestart ? "; changed, needs a restart" : "")
+            return [plugin.name, plugin.kind ?? "", state, plugin.manifolds.joined(separator: ", ")]
         }
-        let refused = plugins.refused.map { [$0.name, "refused", $0.reason] }
-        return "\(directory)\n" + Terminal.table(["PLUGIN", "STATE", "WORKERS OR REASON"], loaded + refused)
+        let rows = loaded + plugins.refused.map { [$0.name, "", "refused", $0.reason] }
+        guard !rows.isEmpty || plugins.directory != nil else { return "no plugin directory is configured" }
+        return (plugins.directory.map { "\($0)\n" } ?? "")
+            + Terminal.table(["PLUGIN", "KIND", "STATE", "WORKERS OR REASON"], rows)
     }
 }
 

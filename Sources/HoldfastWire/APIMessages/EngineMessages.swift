@@ -114,19 +114,30 @@ package struct WorkerList: Decodable, Sendable {
 package struct PluginReport: Codable, Sendable {
     package struct Loaded: Codable, Sendable {
         package var name: String
+        /// The kind and the state are nil in the answer of a controller that has not been upgraded yet.
+        package var kind: String?
+        package var state: String?
         package var manifolds: [String]
+        /// Empty for a linked plugin.
         package var checksum: String
         package var needsRestart: Bool
 
-        package init(name: String, manifolds: [String], checksum: String, needsRestart: Bool = false) {
-            self.name = name
+        package init(
+            name: String,
+            kind: String,
+            state: String,
+            manifolds: [String],
+            checksum: String,
+            needsRestart: Bool
+        ) {
+            (self.name, self.kind, self.state) = (name, kind, state)
             self.manifolds = manifolds
             self.checksum = checksum
             self.needsRestart = needsRestart
         }
 
         private enum CodingKeys: String, CodingKey {
-            case name, manifolds, checksum
+            case name, kind, state, manifolds, checksum
             case needsRestart = "needs-restart"
         }
     }

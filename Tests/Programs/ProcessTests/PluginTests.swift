@@ -116,7 +116,7 @@ import Testing
         func line(_ plugin: String) -> String { lines.first { $0.hasPrefix("\(plugin).so") } ?? "" }
         // Plugins are loaded in the order of their names. Again.so comes before LeaseCount.so, and both contain the
         // worker `lease-count`. So only Again.so is accepted.
-        #expect(line("Again").contains("loaded"))
+        #expect(line("Again").contains("shared object") && line("Again").contains("lease-count"))
         #expect(line("Carrier").contains("contains its own copy of the engine"))
         #expect(line("LeaseCount").contains("is already installed from Again/Plugin.swift"))
         #expect(line("Old").contains("was built for build 00"))
