@@ -326,13 +326,22 @@ if parts.contains("examples") {
             packageAccess: false
         ),
         .testTarget(name: "PostgresStoreTests", dependencies: ["PostgresStore"], path: "Examples/PostgresStore/Tests"),
-        .target(
-            name: "Greeter",
-            dependencies: ["DependencyEngine"],
-            path: "Examples/PluginTemplate/Sources",
-            packageAccess: false
+        .testTarget(
+            name: "AverageTests",
+            dependencies: ["Average", "DependencyEngineTesting"],
+            path: "Examples/PluginTemplate/Average/Tests"
         ),
-        userProgram("welcome", in: "Examples/PluginTemplate/Agent", ["EngineAgent", "Greeter"]),
+    ]
+    let plugins = ["Greeter": "", "FileInput": "FileInput/", "Average": "Average/", "Outputs": "Outputs/"].sorted(by: <)
+    for (name, folder) in plugins {
+        let path = "Examples/PluginTemplate/\(folder)Sources"
+        package.targets.append(
+            .target(name: name, dependencies: ["DependencyEngine"], path: path, packageAccess: false)
+        )
+    }
+    let uses: Dependencies = ["EngineAgent", "HoldfastLeadership"] + plugins.map { .target(name: $0.key) }
+    package.targets += [
+        userProgram("monitor", in: "Examples/PluginTemplate/Agent", uses)
     ]
 }
 

@@ -2,9 +2,13 @@
 import PackageDescription
 
 let package = Package(
-    name: "greeter",
-    products: [.library(name: "Greeter", targets: ["Greeter"])],
-    dependencies: [.package(name: "holdfast", path: "../..", traits: ["EngineAgent"])],
+    name: "monitor",
+    dependencies: [
+        .package(name: "holdfast", path: "../..", traits: []),
+        .package(path: "FileInput"),
+        .package(path: "Average"),
+        .package(path: "Outputs"),
+    ],
     targets: [
         .target(
             name: "Greeter",
@@ -12,8 +16,13 @@ let package = Package(
             path: "Sources"
         ),
         .executableTarget(
-            name: "welcome",
-            dependencies: ["Greeter", .product(name: "EngineAgent", package: "holdfast")],
+            name: "monitor",
+            dependencies: [
+                "FileInput", "Average", "Outputs", "Greeter",
+                .product(name: "EngineAgent", package: "holdfast"),
+                .product(name: "HoldfastClient", package: "holdfast"),
+                .product(name: "HoldfastLeadership", package: "holdfast"),
+            ],
             path: "Agent"
         ),
     ]

@@ -13,10 +13,13 @@ public enum Plugin: EnginePlugin {
 
     /// Declares the workers.
     public static func graph(_ settings: Setting<Settings>) -> Graph {
-        Manifold("greeting", needs: settings.name) { name in
-            ClosureWorker { context in
-                context.logger.info("Hello, \(name)")
-                await context.stop.wait()
+        // All plugins share the agent's names, so the workers that only this plugin uses have a prefix.
+        Graph(prefix: "greeter") {
+            Manifold("greeting", needs: settings.name) { name in
+                ClosureWorker { context in
+                    context.logger.info("Hello, \(name)")
+                    await context.stop.wait()
+                }
             }
         }
     }
