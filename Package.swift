@@ -5,11 +5,9 @@ import PackageDescription
 
 // MARK: Products of other packages
 
-/// A product that the engine does not need. SwiftPM does not download its package unless `Controller` or one of
-/// `traits` is enabled.
-func optionalProduct(_ name: String, _ package: String, traits: String...) -> Target.Dependency {
-    .product(name: name, package: package, condition: .when(traits: Set(traits + ["Controller"])))
-}
+/// A product of another package. Give it no condition on a trait: SwiftPM 6.3.1 then fails to resolve a graph in which
+/// two packages enable different traits of Holdfast, as an agent and its plugins do (swiftlang/swift#90253).
+func product(_ name: String, _ package: String) -> Target.Dependency { .product(name: name, package: package) }
 
 /// A system library that only the controller needs. SwiftPM does not search for it if the trait is disabled.
 func forController(_ name: String) -> Target.Dependency {
@@ -18,7 +16,7 @@ func forController(_ name: String) -> Target.Dependency {
 
 typealias Dependencies = [Target.Dependency]
 
-let argumentParser = optionalProduct("ArgumentParser", "swift-argument-parser", traits: "EngineAgent")
+let argumentParser = product("ArgumentParser", "swift-argument-parser")
 let deque = Target.Dependency.product(name: "DequeModule", package: "swift-collections")
 let heap = Target.Dependency.product(name: "HeapModule", package: "swift-collections")
 let lifecycle: Dependencies = ["ServiceLifecycle", "ServiceLifecycleTestKit", "UnixSignals"].map {
@@ -27,11 +25,11 @@ let lifecycle: Dependencies = ["ServiceLifecycle", "ServiceLifecycleTestKit", "U
 let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 let metrics = Target.Dependency.product(name: "CoreMetrics", package: "swift-metrics")
 let metricsTestKit = Target.Dependency.product(name: "MetricsTestKit", package: "swift-metrics")
-let nio = ["NIOCore", "NIOPosix"].map { optionalProduct($0, "swift-nio", traits: "Client", "EngineAgent") }
-let nioEmbedded = optionalProduct("NIOEmbedded", "swift-nio")
-let nioHTTP1 = optionalProduct("NIOHTTP1", "swift-nio", traits: "Client", "EngineAgent")
-let nioSSL = optionalProduct("NIOSSL", "swift-nio-ssl", traits: "Client")
-let nioWebSocket = optionalProduct("NIOWebSocket", "swift-nio", traits: "Client")
+let nio = ["NIOCore", "NIOPosix"].map { product($0, "swift-nio") }
+let nioEmbedded = product("NIOEmbedded", "swift-nio")
+let nioHTTP1 = product("NIOHTTP1", "swift-nio")
+let nioSSL = product("NIOSSL", "swift-nio-ssl")
+let nioWebSocket = product("NIOWebSocket", "swift-nio")
 
 // MARK: Kinds of targets
 
@@ -129,10 +127,10 @@ let package = Package(
     ],
     traits: [
         .default(enabledTraits: ["Controller"]),
-        // No trait enables others. SwiftPM 6.3.1 would pass their flags in a random order, and so rebuild needlessly.
-        .trait(name: "Controller", description: "The controller holdfastd, its commands and all libraries."),
-        .trait(name: "EngineAgent", description: "The library that turns a graph of workers into a service."),
-        .trait(name: "Client", description: "The client library for leases."),
+        .trait(name: "Controller", description: "The controller holdfastd, and the system libraries that it needs."),
+        // SwiftPM refuses a package that names an unknown trait, and released guides name these two.
+        .trait(name: "EngineAgent", description: "Has no effect."),
+        .trait(name: "Client", description: "Has no effect."),
     ],
     dependencies: [
         // The engine needs these packages. The versions are the oldest that work, to avoid conflicts with the needs of
@@ -143,7 +141,7 @@ let package = Package(
         // Earlier versions can crash during a shutdown, or skip a service whose shutdown is requested before it runs.
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
 
-        // Only the traits need these packages.
+        // A program with only the engine downloads these packages, but does not compile them.
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
         .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
@@ -292,7 +290,7 @@ if parts.contains("benchmarks") {
         library(
             "HoldfastLoadReport",
             in: "Benchmarks/LoadReport",
-            [optionalProduct("Histogram", "hdrhistogram-swift")]
+            [product("Histogram", "hdrhistogram-swift")]
         ),
         executable(
             "leaseclaimer",
@@ -350,6 +348,6 @@ if parts.contains("bookmarks") {
         .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: []),
         .package(url: "https://github.com/groue/GRDB.swift", from: "7.10.0"),
     ]
-    let libraries = [optionalProduct("GRDB", "GRDB.swift"), optionalProduct("Hummingbird", "hummingbird")]
+    let libraries = [product("GRDB", "GRDB.swift"), product("Hummingbird", "hummingbird")]
     package.targets += example("Bookmarks", in: "Bookmarks", ["EngineAgent"] + libraries)
 }

@@ -9,7 +9,7 @@ let settings: [SwiftSetting] = [
 let package = Package(
     name: "bookmarks",
     dependencies: [
-        .package(name: "holdfast", path: "../..", traits: ["EngineAgent"]),
+        .package(name: "holdfast", path: "../..", traits: []),
         // `traits: []` disables optional features, so that there is less to build.
         .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: []),
         .package(url: "https://github.com/groue/GRDB.swift", from: "7.10.0"),

@@ -3,7 +3,7 @@ import PackageDescription
 
 let package = Package(
     name: "leader-worker",
-    dependencies: [.package(name: "holdfast", path: "../..", traits: ["Client"])],
+    dependencies: [.package(name: "holdfast", path: "../..", traits: [])],
     targets: [
         .executableTarget(
             name: "LeaderWorker",

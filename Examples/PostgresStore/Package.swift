@@ -4,7 +4,7 @@ import PackageDescription
 let package = Package(
     name: "postgres-store",
     products: [.library(name: "PostgresStore", targets: ["PostgresStore"])],
-    dependencies: [.package(name: "holdfast", path: "../..", traits: ["Client"])],
+    dependencies: [.package(name: "holdfast", path: "../..", traits: [])],
     targets: [
         .systemLibrary(name: "CLibpq", pkgConfig: "libpq", providers: [.apt(["libpq-dev"])]),
         .target(
