@@ -45,7 +45,7 @@ struct PackagedPluginTests {
             controllers: 1,
             #"""
             cat >/template/Sources/Plugin.swift <<'END'
-            \#(try Project.codeBlock("Plugins in Swift", in: "agents/plugins"))
+            \#(try Project.codeBlock("Shared objects", in: "agents/plugins"))
             func writeReportsUntilCancelled(fencingToken: UInt64) async throws { try await Task.sleep(for: .seconds(999)) }
             END
             /template/build --name Report --debug
