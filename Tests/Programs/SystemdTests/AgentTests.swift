@@ -253,6 +253,31 @@ import Testing
         )
     }
 
+    @Test("a reload adds and removes instances of a plugin, and one that keeps crashing is quarantined alone")
+    func instances() async throws {
+        try await self.run(
+            #"""
+            printf 'eleven long' >/etc/shop.password
+            shop unit --credential plugins.Queue/eu.password=/etc/shop.password >/etc/systemd/system/shop.service
+            override shop Environment=LD_LIBRARY_PATH=$LD_LIBRARY_PATH Environment=SWIFT_BACKTRACE=enable=no
+            with() { echo "{\"plugins\": {\"Queue/eu\": {}, $1}}" >/etc/shop.json; }
+            with '"Queue/us": {"password": "swordfish"}'
+            systemctl start shop
+            logged 'the password has 11 letters' WORKER=Queue/eu/consumer
+            with '"Queue/za": {"password": "swordfish"}'
+            systemctl reload shop
+            await 'shop engine plugins | grep "^Queue/za  *linked  *ready"'
+            await '! shop engine report | grep Queue/us'
+            shop engine report | grep 'Queue/eu/consumer  *ready  *1 '
+            with '"Queue/za": {"password": "swordfish", "traps": true}'
+            systemctl reload shop || true
+            await 'shop engine plugins | grep "^Queue/za  *linked  *quarantined"'
+            await 'shop engine plugins | grep "^Queue/eu  *linked  *ready"'
+            [ $(show NRestarts shop) = 3 ]
+            """#
+        )
+    }
+
     @Test("an agent's own backends get its metrics and metadata, follow the log level, and see no secrets")
     func backends() async throws {
         try await self.run(

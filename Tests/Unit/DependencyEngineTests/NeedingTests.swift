@@ -4,7 +4,8 @@ import Testing
 @testable import DependencyEngine
 
 @Suite(.timeLimit(.minutes(5))) struct NeedingTests {
-    private let (migration, database) = (Resource<Void>("migration"), Resource<Void>("database"))
+    private let migration = Resource<Void>("migration")
+    private let database = Resource<Void>("database")
 
     private func inputs(_ graph: Graph) -> [String: [String]] {
         Dictionary(uniqueKeysWithValues: graph.resolvedManifolds.map { ($0.name, $0.edges.map(\.name)) })
@@ -48,7 +49,8 @@ import Testing
         }
         try await withEngine(tenant.needing(name).adding { Manifold.constant(name, "outer") }) { engine in
             for worker in ["received", "asked"] {
-                #expect(try await engine.value(of: Resource<String>("north/\(worker)")) == "inner")
+                let value = try await engine.value(of: Resource<String>("north/\(worker)"))
+                #expect(value == "inner")
             }
         }
     }

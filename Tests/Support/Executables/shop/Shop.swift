@@ -20,6 +20,8 @@ import ProcessWorkers
         let exitStatus: Int32
     }
 
+    static let plugins = [LinkedPlugin("Queue", Queue.self)]
+
     static func graph(_ settings: Setting<Settings>) -> Graph {
         Manifold("database") {
             ClosureWorker { context in
