@@ -51,13 +51,16 @@ public struct Setting<Value: Equatable & Sendable>: Input {
 
 extension Setting where Value: RandomAccessCollection, Value.Element: Equatable & Sendable {
     /// Gives a clear compiler error. After a reload, the position could be invalid or contain another element.
-    @available(
-        *,
-        unavailable,
-        message:
-            "a reload cannot update an element of a list; write `Setting(settings.current.list[i])` for a fixed value"
-    )
-    public subscript(position: Value.Index) -> Setting<Value.Element> { fatalError() }
+    public subscript(position: Value.Index) -> Setting<Value.Element> {
+        // If the whole subscript were unavailable, Swift would silently use the one for key paths instead.
+        @available(
+            *,
+            unavailable,
+            message:
+                "a reload cannot update an element of a list; write `Setting(settings.current.list[i])` for a fixed value"
+        )
+        get { fatalError() }
+    }
 }
 
 /// Reads the latest value of one setting.

@@ -1,4 +1,4 @@
-// 'subscript(_:)' is unavailable: a reload cannot update an element of a list; write `Setting(settings.current.list[i])` for a fixed value
+// getter for 'subscript(_:)' is unavailable: a reload cannot update an element of a list; write `Setting(settings.current.list[i])` for a fixed value
 
 import DependencyEngine
 
