@@ -85,7 +85,8 @@ extension EngineMachine {
         throws(EngineError)
     {
         if edge.kind == .after, provider.form == .permit {
-            let problem: String = "it needs \(provider.name).after, so it would keep running without the lease"
+            let problem: String =
+                "it needs \(provider.name).after, so it would keep running after the end of that leadership"
             let remedy: String = "remove .after, or use .deferred to watch the leadership on every host"
             throw .badPolicy(name: user.name, site: user.site, problem: "\(problem); \(remedy)")
         }

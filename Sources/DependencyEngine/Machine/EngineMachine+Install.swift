@@ -117,7 +117,7 @@ extension EngineMachine {
         self.nodes[id].manifold = manifold
         if manifold.form == .permit { self.leaderChecks.leaderships.insert(id) }
         // A new declaration is a repair, unless each tenure installs it again.
-        if self.nodes[id].restartsWithLease, manifold.tenures.isEmpty { self.repair(id) }
+        if self.nodes[id].restartsWithPermit, manifold.tenures.isEmpty { self.repair(id) }
         if let prefix = manifold.name.parentPrefix { self.scopes.change(prefix) { $0.members.insert(id) } }
         self.joinGroups(id, manifold, isReplacement: isReplacement)
         self.checkForMissingNames(of: id)
@@ -148,7 +148,7 @@ extension EngineMachine {
         bare.dependents = old.dependents
         bare.deferredDependents = old.deferredDependents
         bare.userCount = old.userCount
-        bare.restartsWithLease = old.restartsWithLease
+        bare.restartsWithPermit = old.restartsWithPermit
         (bare.loanCount, bare.loanTimer, bare.areLoansCancelled) = (old.loanCount, old.loanTimer, old.areLoansCancelled)
         // Keep the generation, the counter that identifies each worker of this name. If it began at 0 again, a late
         // message from an old worker could be mistaken for a message from a new worker.

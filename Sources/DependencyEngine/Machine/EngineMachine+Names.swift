@@ -223,9 +223,9 @@ extension EngineMachine {
     private func restartingInputs(of id: ManifoldID) -> [MachineNode.Input] {
         if self.nodes[id].isReady { return [] }
         return switch self.nodes[id].hold {
-        case .parkedByVerdict: self.nodes[id].inputs.filter { !self.returnsLease($0.provider, to: id) }
+        case .parkedByVerdict: self.nodes[id].inputs.filter { !self.returnsPermit($0.provider, to: id) }
         case .failedTooOften:
-            self.nodes[id].inputs.filter { $0.kind != .deferred && !self.returnsLease($0.provider, to: id) }
+            self.nodes[id].inputs.filter { $0.kind != .deferred && !self.returnsPermit($0.provider, to: id) }
         case .backingOff, .parkedOnRequest, nil: self.nodes[id].inputs.filter { $0.kind.isRequiredAtStart }
         }
     }

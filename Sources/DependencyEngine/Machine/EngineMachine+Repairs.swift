@@ -7,13 +7,13 @@ extension EngineMachine {
     /// Records whether a ready worker stops only because it loses or gets a lease.
     mutating func noteCause(ofStop id: ManifoldID, _ reason: StopReason) {
         guard self.nodes[id].isReady else { return }
-        self.nodes[id].restartsWithLease =
+        self.nodes[id].restartsWithPermit =
             switch reason {
-            case .inputStopped(let input): self.nodes[input].followsLease
+            case .inputStopped(let input): self.nodes[input].followsPermit
             case .optionalInputsChanged:
                 self.nodes[id].inputs.allSatisfy {
                     $0.kind != .optional || $0.generation == self.readyGeneration($0.provider)
-                        || self.nodes[$0.provider].followsLease
+                        || self.nodes[$0.provider].followsPermit
                 }
             default: false
             }
@@ -21,8 +21,8 @@ extension EngineMachine {
 
     /// Whether `provider` has restarted only because of a lease under which `id` has run before. The loss of the lease
     /// is still news for a manifold that can run without it.
-    func returnsLease(_ provider: ManifoldID, to id: ManifoldID) -> Bool {
-        guard self.nodes[provider].followsLease, !self.nodes[id].tenures.isEmpty else { return false }
+    func returnsPermit(_ provider: ManifoldID, to id: ManifoldID) -> Bool {
+        guard self.nodes[provider].followsPermit, !self.nodes[id].tenures.isEmpty else { return false }
         return self.nodes[provider].isLeadership || !self.nodes[provider].tenures.isEmpty || !self.hasRequiredInputs(id)
     }
 
@@ -41,7 +41,7 @@ extension EngineMachine {
             // This manifold cannot become ready before the lease returns, and the campaign waits for its dependents. So
             // pass the repair on now.
             guard !self.nodes[next].isReady, !self.nodes[next].isLeadership,
-                exchange(&self.nodes[next].restartsWithLease, with: false)
+                exchange(&self.nodes[next].restartsWithPermit, with: false)
             else { continue }
             work += self.nodes[next].dependents.filter { self.nodes[$0.manifold].inputs[$0.input].kind == .required }
                 .map(\.manifold)

@@ -194,7 +194,7 @@ extension EngineMachine {
     private mutating func inputBecameReady(_ dependent: MachineNode.Dependent) {
         let (id, input) = (dependent.manifold, self.nodes[dependent.manifold].inputs[dependent.input])
         guard input.kind == .optional || !self.nodes[id].isRunning else { return }
-        if !self.returnsLease(input.provider, to: id) { self.repair(id) }
+        if !self.returnsPermit(input.provider, to: id) { self.repair(id) }
         if self.nodes[id].isRunning { self.optionalInputBecameReady(input, of: id) } else { self.startIfPossible(id) }
     }
 }

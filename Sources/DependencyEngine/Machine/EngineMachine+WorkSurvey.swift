@@ -59,7 +59,7 @@ extension EngineMachine {
             self.record(rounds, of: id, in: &survey)
             let trouble: WorkSurvey.Trouble = max(rounds, self.troubleWithInputs(of: id, &survey))
             // A value or a job that has done its part must not hide the trouble of another one.
-            if workers.isEmpty, trouble == .none, self.nodes[id].isReady || self.nodes[id].restartsWithLease {
+            if workers.isEmpty, trouble == .none, self.nodes[id].isReady || self.nodes[id].restartsWithPermit {
                 continue
             }
             least = min(least ?? trouble, trouble)
@@ -96,14 +96,14 @@ extension EngineMachine {
     private func record(_ trouble: WorkSurvey.Trouble, of id: ManifoldID, in survey: inout WorkSurvey) {
         guard trouble != .none else { return }
         survey.causes.append(id)
-        if self.nodes[id].manifold?.tenures.isEmpty == false || self.mayWaitForLease(id, survey) {
+        if self.nodes[id].manifold?.tenures.isEmpty == false || self.mayWaitForPermit(id, survey) {
             survey.endsWithTenure = true
         }
     }
 
     private func ownTrouble(of id: ManifoldID, _ survey: WorkSurvey) -> WorkSurvey.Trouble {
         guard self.nodes[id].manifold != nil else { return survey.mayInstall ? .none : .waiting(until: .longestDelay) }
-        if self.nodes[id].isBeingRemoved || !survey.isHeld && self.mayWaitForLease(id, survey) { return .none }
+        if self.nodes[id].isBeingRemoved || !survey.isHeld && self.mayWaitForPermit(id, survey) { return .none }
         let hasFailed: Bool =
             self.attempt(id, now: self.now) > 1
             || !self.nodes[id].wasReady && self.nodes[id].failures.quickBounces > Self.immediateBounces
@@ -121,7 +121,7 @@ extension EngineMachine {
     }
 
     /// Whether a manifold that runs without the lease may be down only because it has no lease.
-    private func mayWaitForLease(_ id: ManifoldID, _ survey: WorkSurvey) -> Bool {
+    private func mayWaitForPermit(_ id: ManifoldID, _ survey: WorkSurvey) -> Bool {
         guard survey.users.contains(id), self.nodes[id].tenures.isEmpty else { return false }
         if case .parkedByVerdict = self.nodes[id].hold { return true }
         return self.nodes[id].isRunning && self.nodes[id].inputs.contains(where: \.isAwaited)

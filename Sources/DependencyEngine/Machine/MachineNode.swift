@@ -130,7 +130,7 @@ package struct MachineNode: Sendable {
     /// Whether this leadership has not campaigned at its last opportunity, because it had no work.
     var isAbstaining = false
     /// Whether the manifold was last made to stop only by the end or the beginning of a leadership's tenure.
-    var restartsWithLease = false
+    var restartsWithPermit = false
     /// Whether the manifold is removed or replaced as soon as its worker has ended.
     var isBeingRemoved = false
     /// Whether the manifold was parked individually, and not only through its prefix. If so, it stays parked when the
@@ -272,7 +272,7 @@ extension MachineNode {
     var isJob: Bool { self.manifold?.isJob == true }
     var isUnrequested: Bool { self.manifold?.startsOnRequest == true && self.hold == .parkedOnRequest }
     var isLeadership: Bool { self.manifold?.form == .permit }
-    var followsLease: Bool { self.isLeadership || self.restartsWithLease }
+    var followsPermit: Bool { self.isLeadership || self.restartsWithPermit }
 
     /// Whether the manifold stays down for an unknown time, although it has no `Hold`.
     var isBlocked: Bool { self.waitsForAbandoned || self.isAbstaining }

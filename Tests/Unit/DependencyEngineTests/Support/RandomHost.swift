@@ -62,7 +62,7 @@ struct RandomHost {
         }
     }
 
-    /// Whether a worker and all its inputs meet the condition, and neither an operator nor a quarantine has parked them.
+    /// Whether a worker and all its inputs meet the condition, and are neither stopped nor quarantined.
     private func hasWorker(where condition: (String) -> Bool) -> Bool {
         self.workers.contains { worker in
             self.withInputs(worker).allSatisfy {

@@ -2,8 +2,8 @@ import HoldfastUtilities
 
 @testable import DependencyEngine
 
-/// Two hosts with the same random graph compete for one lease, in simulated time. Their workers get and lose faults, the
-/// lease is lost, and operators make requests.
+/// Two hosts with the same random graph compete for one lease, in simulated time. Their workers get and lose faults,
+/// the lease is lost, and operators make requests.
 struct RandomHosts {
     static let leaseDuration = Duration.seconds(30)
     /// One duration of the lease, the time to stop a slow worker, and the longest delay of a leadership.
