@@ -56,8 +56,7 @@ extension Setting where Value: RandomAccessCollection, Value.Element: Equatable 
         @available(
             *,
             unavailable,
-            message:
-                "a reload cannot update an element of a list; write `Setting(settings.current.list[i])` for a fixed value"
+            message: "no reload updates this; write `Setting(settings.current.list[i])`"
         )
         get { fatalError() }
     }

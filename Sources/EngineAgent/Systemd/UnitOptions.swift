@@ -87,8 +87,8 @@ package struct UnitOptions: ParsableArguments {
             "SyslogIdentifier=\(name)", "WorkingDirectory=%S/\(name)", "RuntimeDirectory=\(name)",
             "RuntimeDirectoryMode=0700", "StateDirectory=\(name)",
         ]
-        // After an upgrade, the check is that of the new release. For one of several stacks, only the running agent knows
-        // whether a file of variables may still be missing.
+        // After an upgrade, the check is that of the new release. For one of several stacks, only the running agent
+        // knows whether a file of variables may still be missing.
         if !isOneOfSeveral { settings.insert("ExecReload=\(try Self.commandLine([program, "check"] + config))", at: 0) }
         if takesOptions { settings.append("Environment=HOLDFAST_OPTIONS=") }
         var unit = ServiceUnit(

@@ -1,4 +1,4 @@
-// getter for 'subscript(_:)' is unavailable: a reload cannot update an element of a list; write `Setting(settings.current.list[i])` for a fixed value
+// getter for 'subscript(_:)' is unavailable: no reload updates this; write `Setting(settings.current.list[i])`
 
 import DependencyEngine
 
