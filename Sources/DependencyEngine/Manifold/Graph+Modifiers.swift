@@ -28,7 +28,11 @@ extension Graph {
     }
 
     package func needing(edges: [InputEdge]) -> Graph {
-        edges.reduce(self) { graph, edge in
+        // Add the permits first, so that they also cover the providers of the other inputs.
+        let permits: [String] = self.resolvedManifolds.filter { $0.form == .permit }.map(\.name)
+        let ordered: [InputEdge] =
+            edges.filter { permits.contains($0.name) } + edges.filter { !permits.contains($0.name) }
+        return ordered.reduce(self) { graph, edge in
             guard edge.isDependency else { return graph.changing { $0.settings += edge.setting.map { [$0] } ?? [] } }
             let resolved: [Manifold] = graph.resolvedManifolds
             let providers: [String] = resolved.filter { manifold in

@@ -39,6 +39,20 @@ import Testing
         )
     }
 
+    @Test("a graph's own leadership covers the providers of the other inputs, in any order")
+    func ownLeadership() {
+        var leadership = declare("leadership")
+        leadership.form = .permit
+        let (graph, leader) = (Graph([declare("migration"), leadership, declare("web")]), Resource<Void>("leadership"))
+        for covered in [graph.needing(self.migration, leader), graph.needing(leader, self.migration)] {
+            #expect(
+                self.inputs(covered) == [
+                    "leadership": [], "migration": ["leadership"], "web": ["leadership", "migration"],
+                ]
+            )
+        }
+    }
+
     @Test("a worker still receives its own scope's value, and its engine still means that one")
     func values() async throws {
         let name = Resource<String>("name")
