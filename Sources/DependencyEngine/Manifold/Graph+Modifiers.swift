@@ -18,7 +18,7 @@ extension Graph {
     /// Returns the graph of a plugin in a scope of its own. A group that it needs, but has no member of, is the group
     /// outside that scope.
     package func asInstance(named name: String) -> Graph {
-        let joined: Set<String> = Set(self.manifolds.flatMap(\.groups).map(\.declaredName))
+        let joined: Set<String> = Set(self.resolvedManifolds.flatMap(\.groups).map(\.group))
         return Graph(prefix: name) { self }.changing { manifold in
             for (index, edge) in manifold.edges.enumerated()
             where edge.isGroup && manifold.scope(of: edge) == name && !joined.contains(edge.declaredName) {
