@@ -113,11 +113,8 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
 
     /// The names of the environment variables through which a child process could find a secret.
     package var secretVariables: [String] {
-        // The agent does not know which settings of a rejected plugin are secret, so it treats all environment
-        // variables for plugins as secret.
-        self.sources.variables.keys.filter { $0 == "PLUGINS" || $0.hasPrefix("PLUGINS_") }.map {
-            self.sources.prefix + $0
-        }
+        // The agent does not know which settings of a plugin are secret while it is rejected or off.
+        self.sources.pluginVariables
             + self.byKey.filter { $1.value is Secret }.keys.flatMap { key in
                 (1...key.count).flatMap { self.sources.variables(revealing: Array(key.prefix($0))) }
             }
@@ -127,7 +124,11 @@ package struct LoadedSettings<Settings: AgentSettings>: Sendable {
     /// secret that is too short to hide.
     package var warnings: [String] {
         let used = Set(self.byKey.keys.map(\.variableName) + ["PLUGINS"])
-        let unused: [String] = self.sources.variables.keys.sorted().filter { !used.contains($0) }.map {
+        let off: [String] = self.instances.values.filter { !$0.isOn }.map { ["plugins", $0.name].variableName + "_" }
+        let names: [String] = self.sources.variables.keys.filter {
+            !used.contains($0) && !off.contains(where: $0.hasPrefix)
+        }
+        let unused: [String] = names.sorted().map {
             "the variable \(self.sources.prefix)\($0) matches no setting: 'check --show' lists the settings"
         }
         let short: [String] = self.byKey.compactMap { key, setting in

@@ -102,6 +102,13 @@ struct SettingsSources: Sendable {
             + (self.credentials[name] == nil ? [] : [Self.credentialsVariable])
     }
 
+    /// The variables through which a child process could find a setting of any plugin.
+    var pluginVariables: [String] {
+        func isOfPlugin(_ name: String) -> Bool { name == "PLUGINS" || name.hasPrefix("PLUGINS_") }
+        return self.variables.keys.filter(isOfPlugin).map { self.prefix + $0 }
+            + (self.credentials.keys.contains(where: isOfPlugin) ? [Self.credentialsVariable] : [])
+    }
+
     /// Whether an environment variable or a credential sets a key inside the section `key`. For example, CACHE_SIZE
     /// sets `size` inside the section `cache`. But if `siblings`, the keys next to the section, contain `cacheSize`,
     /// the variable belongs to that key instead.

@@ -133,6 +133,14 @@ import Testing
         }
     }
 
+    @Test("the variables and credentials of a plugin that is off stay secret, and cause no warning")
+    func secretsWhileOff() async throws {
+        try Data("a-long-password\n".utf8).write(to: self.directory.appending(path: "plugins.Mail.password"))
+        let environment = ["SHOP_PLUGINS_KAFKA_BROKER": "eu", "CREDENTIALS_DIRECTORY": self.directory.path]
+        let settings = try await self.agent(self.load(#""Mail": false, "Kafka": false"#, environment)).settings
+        #expect(settings.secretVariables.sorted() == environment.keys.sorted() && settings.warnings.isEmpty)
+    }
+
     @Test(
         "each mistake gets its remedy",
         arguments: [
