@@ -90,8 +90,14 @@ extension ExternalWorkers {
                     "has no effect in a plugin: remove it"
                 )
             }
+            let refusedBefore: [String] = self.refused.map(\.name)
             await self.rejectConflicts { versions in
                 await engine.runner.problem(reloading: own.adding { Self.graph(of: versions) })
+            }
+            // As above, a shared object that runs must not keep its old workers with the new settings.
+            let new: [PluginReport.Refused] = self.refused.filter { !refusedBefore.contains($0.name) }
+            if let running = new.first(where: { self.previous[$0.name]?.sharedObject != nil }) {
+                throw ConfigurationError(running.reason)
             }
         }
 
