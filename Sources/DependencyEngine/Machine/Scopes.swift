@@ -197,5 +197,5 @@ extension String {
     var parentPrefix: String? { self.utf8.lastIndex(of: UInt8(ascii: "/")).map { String(self[..<$0]) } }
 
     /// All prefixes of this name, nearest first. For `a/b/c`, these are `a/b` and `a`.
-    var enclosingPrefixes: [String] { Array(sequence(first: self, next: \.parentPrefix).dropFirst()) }
+    package var enclosingPrefixes: [String] { Array(sequence(first: self, next: \.parentPrefix).dropFirst()) }
 }

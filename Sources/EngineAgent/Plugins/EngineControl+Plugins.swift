@@ -10,8 +10,7 @@ extension EngineControl {
         let (files, instances) = (self.plugins?.current, self.pluginInstances())
         let installed: [ManifoldReport] = await self.engine.report().manifolds.filter { $0.state != .unknown }
         let workers: [String: [ManifoldReport]] = Dictionary(grouping: installed) { worker in
-            let scope: String = worker.name.split(separator: "/").prefix(2).joined(separator: "/")
-            return instances[scope]?.hasScope == true ? scope : worker.origin ?? ""
+            worker.name.enclosingPrefixes.first { instances[$0]?.hasScope == true } ?? worker.origin ?? ""
         }
         func entry(_ name: String, kind: String, file: ExternalWorkers.Version?, isOn: Bool) -> PluginReport.Loaded {
             PluginReport.Loaded(
