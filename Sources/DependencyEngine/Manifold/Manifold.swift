@@ -176,12 +176,6 @@ public struct Manifold: Sendable {
         self.with(\.classify, classify)
     }
 
-    /// Returns a copy with another `origin`, which is the name of the plugin that declares the manifold. Reports and
-    /// drawings show this name.
-    package func origin(_ origin: String) -> Manifold {
-        self.with(\.origin, origin)
-    }
-
     /// Returns a copy that is also a member of `group`. Manifolds that need `.all(of: group)` receive the values of all
     /// members that are ready.
     ///

@@ -12,7 +12,7 @@ import Testing
     func origins() async throws {
         let engine = Engine()
         try await engine.install([Self.worker("mine", needs: "theirs")])
-        try await engine.install([Self.worker("theirs").origin("x.so")])
+        try await engine.install(Graph([Self.worker("theirs")]).ofPlugin("x.so"))
         let report = await engine.report()
         #expect(report["mine"]?.origin == "built in")
         #expect(report["theirs"]?.origin == "x.so")
