@@ -102,7 +102,7 @@ package struct ExternalWorkers: Sendable {
         for name in settings.unknownPlugins
         where !contents.refused.contains(where: { $0.name == "\(name.prefix { $0 != "/" }).so" }) {
             contents.warnings.append(
-                "the configuration contains settings for a plugin that does not exist: \(name); \(settings.listOfPlugins)"
+                "the configuration contains settings for a Swift plugin that does not exist: \(name); \(settings.listOfPlugins)"
             )
         }
         return contents

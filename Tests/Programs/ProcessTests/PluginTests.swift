@@ -122,7 +122,7 @@ import Testing
         #expect(line("Old").contains("was built for build 00"))
         #expect(line("Thrower").contains("returned no manifolds: settings.json is missing"))
         #expect(cluster.log(1).contains("Carrier.so contains its own copy of the engine"))
-        #expect(cluster.log(1).contains("settings for a plugin that does not exist: Misspelt; the plugins are Again"))
+        #expect(cluster.log(1).contains("a Swift plugin that does not exist: Misspelt; the plugins are Again"))
         #expect(!cluster.log(1).contains("does not exist: Again"))
         #expect(try await cluster.holdfast("engine", "report").output.contains("lease-count [Again.so]"))
         #expect(try await cluster.terminate(1) == 0)
