@@ -1,10 +1,33 @@
-/// The lines of a file of variables, such as `.env`. The syntax is that of python-dotenv 1.2.
+import Glibc
+import HoldfastUtilities
+
+/// The lines of a file of variables, such as `.env`. The syntax is that of Docker Compose.
 struct EnvFile {
     struct Assignment {
         let line: Int
         let name: String
-        /// The value without quotes and escapes, before variables are expanded. Nil if the line has no `=`.
-        let value: String?
+        /// The value without quotes and escapes, before variables are expanded. A dollar sign that must stay text is a
+        /// NUL here, which no file can contain. Nil if the line is only a name.
+        fileprivate let text: String?
+
+        /// Returns the value with its variables expanded. A line that is only a name takes the value of `lookUp`.
+        func value(onWarning: (String) -> Void, _ lookUp: (String) throws -> String?) throws -> String? {
+            func report(_ problem: ReferenceProblem) throws {
+                switch problem {
+                case .required: throw Problem(line: self.line, text: "a ${...?...} requires a variable: set it")
+                case .unset: onWarning("a ${...} names no variable, and is left out: set it, or use single quotes")
+                case .unsupported: onWarning("a ${ begins no ${NAME}, and stays text: correct it, or use single quotes")
+                }
+            }
+            guard let text = self.text else {
+                let value: String? = try lookUp(self.name)
+                if value == nil { onWarning("this line sets nothing: write NAME=value") }
+                return value
+            }
+            let value: String = try text.expandingVariables(onProblem: report, lookUp)
+            return value.utf8.contains(0)
+                ? String(decoding: value.utf8.map { $0 == 0 ? 0x24 : $0 }, as: UTF8.self) : value
+        }
     }
 
     /// An error or a warning. It never quotes the file, because any part of a line can be a secret.
@@ -14,7 +37,7 @@ struct EnvFile {
     }
 
     private static let escapes: [Unicode.Scalar: Unicode.Scalar] = [
-        "a": "\u{7}", "b": "\u{8}", "f": "\u{C}", "n": "\n", "r": "\r", "t": "\t", "v": "\u{B}", "\"": "\"",
+        "a": "\u{7}", "b": "\u{8}", "f": "\u{C}", "n": "\n", "r": "\r", "t": "\t", "v": "\u{B}", "\\": "\\", "$": "\0",
     ]
 
     private(set) var assignments: [Assignment] = []
@@ -46,14 +69,22 @@ struct EnvFile {
             self.take { $0.isBlank }
         }
         if self.rest.first != "#" {
-            let name =
+            var name: String =
                 self.rest.first == "'"
                 ? try self.readQuoted() : String(self.take { !$0.isSpace && $0 != "=" && $0 != "#" })
-            guard !name.isEmpty, !name.contains("=") else { throw Problem(line: line, text: "write NAME=value") }
             self.take { $0.isBlank }
-            self.assignments.append(
-                Assignment(line: line, name: name, value: self.rest.first == "=" ? try self.readValue() : nil)
-            )
+            var hasValue: Bool = true
+            if self.rest.first == "=" {
+                self.rest.removeFirst()
+            } else if name.hasSuffix(":") {
+                name.removeLast()
+            } else {
+                hasValue = false
+            }
+            guard !name.isEmpty, !name.utf8.contains(where: "=\0".utf8.contains), hasValue || name.isShellName else {
+                throw Problem(line: line, text: "write NAME=value. Put a value with several lines in quotes")
+            }
+            self.assignments.append(Assignment(line: line, name: name, text: hasValue ? try self.readValue() : nil))
             self.take { $0.isBlank }
         }
         if self.rest.first == "#" { self.take { $0 != "\n" } }
@@ -67,7 +98,6 @@ struct EnvFile {
     }
 
     private mutating func readValue() throws(Problem) -> String {
-        self.rest.removeFirst()
         let hasSpace = !self.take { $0.isBlank }.isEmpty
         if self.rest.first == "'" || self.rest.first == "\"" { return try self.readQuoted() }
         if hasSpace, self.rest.first == "#" {
@@ -78,30 +108,30 @@ struct EnvFile {
             value = value[..<comment]
         }
         while value.last?.isSpace == true { value.removeLast() }
+        guard !value.suffix(2).elementsEqual([" ", "\\"]) else {
+            throw Problem(line: self.line, text: "a backslash does not continue a line: join the lines, or use quotes")
+        }
         return String(value)
     }
 
-    /// A text ends at the first quote that has no backslash before it, or else at the last quote of the file.
+    /// In single quotes, the only escape is that of the quote, and no variable is expanded.
     private mutating func readQuoted() throws(Problem) -> String {
-        let quote = self.rest.removeFirst()
-        let rest = self.rest
-        let plain = rest.indices.first { rest[$0] == quote && ($0 == rest.startIndex || rest[$0 - 1] != "\\") }
-        guard let end = plain ?? rest.lastIndex(of: quote) else {
-            throw Problem(line: self.line, text: "a quote (\(quote)) is not closed: add the closing one")
-        }
-        var (text, value) = (rest[..<end], "")
-        self.line += text.count { $0 == "\n" }
-        self.rest = rest[(end + 1)...]
-        while var scalar = text.popFirst() {
-            if scalar == "\\", let next = text.first,
-                let escaped = next == "\\" || next == "'" ? next : quote == "\"" ? Self.escapes[next] : nil
-            {
-                scalar = escaped
-                text.removeFirst()
+        let (quote, line): (Unicode.Scalar, Int) = (self.rest.removeFirst(), self.line)
+        var value: String.UnicodeScalarView = .init()
+        while var scalar = self.rest.popFirst() {
+            if scalar == quote { return String(value) }
+            if scalar == "\\", let next = self.rest.popFirst() {
+                if let escaped = next == quote ? next : quote == "\"" ? Self.escapes[next] : nil {
+                    value.append(escaped)
+                    continue
+                }
+                value.append(scalar)
+                scalar = next
             }
-            value.unicodeScalars.append(scalar)
+            if scalar == "\n" { self.line += 1 }
+            value.append(quote == "'" && scalar == "$" ? "\0" : scalar)
         }
-        return value
+        throw Problem(line: line, text: "a quote (\(quote)) is not closed: add the closing one")
     }
 
     @discardableResult
@@ -114,11 +144,16 @@ struct EnvFile {
 }
 
 extension Unicode.Scalar {
-    /// Whether Python counts this character as white space.
-    fileprivate var isSpace: Bool { self.properties.isWhitespace || (0x1C...0x1F).contains(self.value) }
+    fileprivate var isSpace: Bool { !(0x21...0x7E).contains(self.value) && self.properties.isWhitespace }
     fileprivate var isBlank: Bool { self.isSpace && self != "\n" }
 }
 
 extension String {
+    /// Whether every shell passes a variable with this name on.
+    var isShellName: Bool {
+        self.utf8.first.map { isdigit(Int32($0)) == 0 } == true
+            && self.utf8.allSatisfy { $0 < 0x80 && isalnum(Int32($0)) != 0 || $0 == UInt8(ascii: "_") }
+    }
+
     fileprivate init(_ scalars: ArraySlice<Unicode.Scalar>) { self.init(UnicodeScalarView(scalars)) }
 }

@@ -104,6 +104,7 @@ extension ProgramEntry {
     }
 
     private func expandVariables() throws -> (values: [String: String], warnings: [String]) {
+        var files: [String: EnvFile] = [:]
         guard !self.declaration.envFiles.isEmpty || !self.declaration.environment.isEmpty || self.copy != nil else {
             return ([:], [])
         }
@@ -111,7 +112,7 @@ extension ProgramEntry {
         let inherited = ProcessInfo.processInfo.environment.merging(
             self.declaration.user.map(variables(ofUser:)) ?? [:]
         ) { $1 }
-        var (assigned, warnings, size) = ([String: String?](), [String](), 0)
+        var (assigned, warnings, size) = ([String: String](), [String](), 0)
         func counted(_ text: String, at site: @autoclosure () -> String) throws -> String {
             size += text.utf8.count
             guard size > Self.largestVariables else { return text }
@@ -119,34 +120,35 @@ extension ProgramEntry {
                 "\(site()): the variables of \(self.name) exceed 128 KiB: move large values into files of their own"
             )
         }
-        for path in self.declaration.envFiles.paths {
-            let file = try self.readFile(at: path)
-            warnings += file.warnings.map { "\(path):\($0.line): \($0.text)" }
-            for assignment in file.assignments {
-                let site = "\(path):\(assignment.line)"
-                var expanded = 0
-                let value = try assignment.value?.replacingVariables { name, fallback in
-                    let value = own[name] ?? assigned[name].map { $0 ?? "" } ?? inherited[name] ?? fallback
-                    if value == nil {
-                        warnings.append(
-                            "\(site): a ${...} names no variable, and is left out: set that variable. For the text ${, write ${:-$}{"
-                        )
-                    }
-                    expanded += value?.utf8.count ?? 0
-                    return try counted(value ?? "", at: site)
-                }
-                size -= expanded
-                _ = try counted(assignment.name + (value ?? ""), at: site)
-                assigned.updateValue(value, forKey: assignment.name)
-            }
+        func checkName(_ name: String, at site: @autoclosure () -> String) {
+            guard case .line = self.declaration.command, !name.isShellName else { return }
+            warnings.append("\(site()): a shell may drop a variable with such a name: write the command as a list")
         }
-        let fromFiles = assigned.compactMapValues(\.self)
+        for path in self.declaration.envFiles.paths {
+            do {
+                let file: EnvFile = try files[path] ?? self.readFile(at: path)
+                files[path] = file
+                warnings += file.warnings.map { "\(path):\($0.line): \($0.text)" }
+                for assignment in file.assignments {
+                    var site: String { "\(path):\(assignment.line)" }
+                    var warning: String?
+                    let sizeBefore: Int = size
+                    let value: String? = try assignment.value(onWarning: { warning = $0 }) { name in
+                        try (own[name] ?? assigned[name] ?? inherited[name]).map { try counted($0, at: site) }
+                    }
+                    if let warning { warnings.append("\(site): \(warning)") }
+                    size = sizeBefore + assignment.name.utf8.count
+                    assigned[assignment.name] = try value.map { try counted($0, at: site) }
+                    checkName(assignment.name, at: site)
+                }
+            } catch let error as EnvFile.Problem { throw ConfigurationError("\(path):\(error.line): \(error.text)") }
+        }
         var values = own
         /// A variable of `environment` can use the others. Its own name means the value that it replaces.
         func value(of name: String, usedBy users: [String]) throws -> String? {
             if let known = values[name] { return known }
             guard let text = self.declaration.environment[name], users.last != name else {
-                return fromFiles[name] ?? inherited[name]
+                return assigned[name] ?? inherited[name]
             }
             let site = "\(self.site(of: ["environment", name])): \(self.name)"
             guard !users.contains(name), users.count < 32 else {
@@ -162,8 +164,11 @@ extension ProgramEntry {
                 return result
             } catch let error as VariableError { throw ConfigurationError("\(site): \(name) \(error)") }
         }
-        for name in self.declaration.environment.keys.sorted() { _ = try value(of: name, usedBy: []) }
-        return (fromFiles.merging(values) { $1 }, warnings)
+        for name in self.declaration.environment.keys.sorted() {
+            _ = try value(of: name, usedBy: [])
+            checkName(name, at: self.site(of: ["environment", name]))
+        }
+        return (assigned.merging(values) { $1 }, warnings)
     }
 
     private func readFile(at path: String) throws -> EnvFile {
@@ -181,6 +186,6 @@ extension ProgramEntry {
             if case .unreadable = error.reason { throw UnreadableFile(description: problem.description) }
             throw problem
         }
-        do { return try EnvFile(bytes) } catch { throw ConfigurationError("\(path):\(error.line): \(error.text)") }
+        return try EnvFile(bytes)
     }
 }

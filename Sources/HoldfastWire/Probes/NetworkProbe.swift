@@ -37,7 +37,7 @@ package struct NetworkProbe: Sendable {
                 #"can use only http:// and tcp:// by itself: write a command, such as 'curl -fsS --noproxy "*" URL'"#
             )
         }
-        guard !text.replacingVariables(with: { _, _ in "" }).contains(/\$[A-Z_]/) else {
+        guard !text.contains(/\$[A-Z_]/) else {
             throw VariableError("does not expand $NAME without braces: write ${NAME}, or %24 for the character")
         }
         let expanded = try text.expandingVariables { name in

@@ -1,20 +1,24 @@
-"""Checks that programs get the same values from generated files of variables as python-dotenv reads: env_files.py AGENT"""
+"""Checks that programs get the same values from generated files of variables as python-dotenv reads: env_files.py AGENT
+
+The files have only the forms on which python-dotenv and Compose agree. VariableTests has the others.
+"""
 import json, os, pathlib, random, subprocess, sys, tempfile
 
 import dotenv, dotenv.parser
 
 NAMES = ["V_A", "V_B", "V_long.name-1", "V_é"]
-PIECES = ["a", "Corner Shop", " ", "\t", "#", " #", "$", "$V_A", "${V_A}", "${V_B:-d e}", "${V_OWN}", "${V_NONE}", "${", "}", ":", "=", "&", "\\", "\\\\",
-          "\\n", "\\'", '\\"', "'", '"', "`id`", "é", "e\u0301", "\u00a0", "😀"]
+PIECES = ["a", "Corner Shop", " ", "\t", "#", " #", "$V_A", "}", ":", "=", "&", "\\n", "`id`", "é", "e\u0301", "\u00a0", "😀"]
+REFERENCES = ["${V_A}", "${V_NONE:-d e}", "${V_OWN}", "${V_NONE}"]
+QUOTED = {"": REFERENCES + ["x'", 'x"'], "'": ["\n", "\\'", '"'], '"': REFERENCES + ["\n", '\\"', "\\\\a", "'"]}
 chance = random.Random(int(os.environ.get("HOLDFAST_SEED", 1)))
 agent = os.path.abspath(sys.argv[1])
 os.environ["V_OWN"] = "the agent's"
 
 
 def line():
-    if chance.random() < 0.15: return chance.choice(["", "  ", "# a comment", "V_A"])
+    if chance.random() < 0.15: return chance.choice(["", "  ", "# a comment", "V_A a"])
     quote = chance.choice(["", "", "'", '"'])
-    value = "".join(chance.choices(PIECES + ["\n"] * bool(quote), k=chance.randint(0, 4)))
+    value = "".join(chance.choices(PIECES + QUOTED[quote], k=chance.randint(0, 4)))
     start, equals = chance.choice(["", "", " ", "export "]), chance.choice(["=", "=", " = "])
     return start + chance.choice(NAMES) + equals + quote + value + quote + chance.choice(["", "", " ", " # why"])
 

@@ -30,11 +30,42 @@ import Testing
             ("A=a#b #c", "a#b"),
             ("\u{FEFF}export A = 'x\r\ny'\r\n", "x\ny"), (#"A="a\n\"\\\q""#, "a\n\"\\\\q"),
             ("B=1\nA=${B}${NO_SUCH:-2}", "12"),
-            ("A=${:-$}{B}", "${B}"), ("A=$(id) `id`", "$(id) `id`"),
+            ("A=$${B} $$ $B", "${B} $$ $B"), ("A=$(id) `id`", "$(id) `id`"), ("A=${B/x/y}${:-}", "${B/x/y}${:-}"),
+            (#"B=1\#nA="ab\$cd \${B} \$${B} ${C:-\$}""#, "ab$cd ${B} $1 $"),
+            (#"A='p4${w0}\\rd$${'"#, #"p4${w0}\\rd$${"#),
+            ("A=a\nA", "a"), (#"A=C:\dir\"#, #"C:\dir\"#), (#"A=${B:-{"a": {}}}"#, #"{"a": {}}"#),
         ]
     )
     func values(file: String, expected: String) throws {
         #expect(try self.load(file).variablesForStart()["A"] == expected)
+    }
+
+    /// The examples of "`.env` file syntax" and "Interpolation" in the manual of Docker Compose.
+    @Test(
+        "a file follows the rules that Compose documents",
+        arguments: [
+            ("# a comment\n\nVAR=VAL", "VAL"), (#"VAR="VAL""#, "VAL"), ("VAR='VAL'", "VAL"), ("VAR: VAL", "VAL"),
+            ("VAR = VAL  ", "VAL"), ("VAR=VAL # comment", "VAL"), ("VAR=VAL# not a comment", "VAL# not a comment"),
+            (#"VAR="VAL # not a comment""#, "VAL # not a comment"), (#"VAR="VAL" # comment"#, "VAL"),
+            ("VAR='$SET'", "$SET"), ("VAR='${SET}'", "${SET}"), (#"VAR='Let\'s go!'"#, "Let's go!"),
+            (#"VAR="{\"hello\": \"json\"}""#, #"{"hello": "json"}"#),
+            (#"VAR="some\tvalue\r\n\\""#, "some\tvalue\r\n\\"),
+            (#"VAR='some\tvalue'"#, #"some\tvalue"#), (#"VAR=some\tvalue"#, #"some\tvalue"#),
+            ("VAR='SOME\nVALUE'", "SOME\nVALUE"), (#"VAR="${SET}""#, "v"), ("VAR=${UNSET}", ""),
+            ("VAR=${SET:-d},${EMPTY:-d},${UNSET:-d}", "v,d,d"), ("VAR=${SET-d},${EMPTY-d},${UNSET-d}", "v,,d"),
+            ("VAR=${SET:+r},${EMPTY:+r},${UNSET:+r}", "r,,"), ("VAR=${SET+r},${EMPTY+r},${UNSET+r}", "r,r,"),
+            ("VAR=${SET:?e},${SET?e},${EMPTY?e}", "v,v,"), ("VAR=${EMPTY:?e}", nil), ("VAR=${UNSET?e}", nil),
+            ("VAR=${UNSET:-${SET}},${UNSET:-${EMPTY:-d}},${SET:-${UNSET?e}}", "v,d,v"),
+        ] as [(String, String?)]
+    )
+    func compose(line: String, expected: String?) throws {
+        #expect((try? self.load("SET=v\nEMPTY=\n\(line)").variablesForStart())?["VAR"] == expected)
+    }
+
+    @Test("references may be nested 32 deep", arguments: [32, 33])
+    func nesting(depth: Int) throws {
+        let text = String(repeating: "${B:-", count: depth) + "x" + String(repeating: "}", count: depth)
+        #expect(try self.load("A=\(text)").variablesForStart()["A"] == (depth == 32 ? "x" : "${B:-x}"))
     }
 
     @Test("environment wins over the files, and can use them, itself and the agent's variables")
@@ -48,10 +79,11 @@ import Testing
     @Test(
         "an error names the line, and shows no value",
         arguments: [
-            ("A=1\n\nB='swordfish", "", ".env:3: a quote"), ("A='x\ny'\nB: swordfish", "", ".env:3: write NAME=value"),
+            ("A=1\n\nB='swordfish", "", ".env:3: a quote"), ("A='x\ny'\n-b swordfish", "", ".env:3: write NAME=value"),
+            ("A=-a \\\nB", "", ".env:1: a backslash"), ("A=${B:?swordfish}", "", ".env:1: a ${...?...} requires"),
             ("A=\"a\"swordfish", "", ".env:1: write"), ("A=1\nB=sword\0fish", "", ".env:2: this is not UTF-8"),
             ("A=swordfish\n" + String(repeating: "A=${A}${A}\n", count: 40), "", "exceed 128 KiB"),
-            ("", "A: '${NO_SUCH}'", "stack:4: a: A uses ${NO_SUCH}"), ("", "A: '${B:?swordfish}'", "write $${"),
+            ("", "A: '${NO_SUCH}'", "stack:4: a: A uses ${NO_SUCH}"), ("", "A: '${B/swordfish}'", "write $${"),
             ("", "A: '${B}', B: '${A}'", "use each other"),
         ]
     )
@@ -72,13 +104,12 @@ import Testing
 
     @Test("likely mistakes are warnings")
     func warnings() throws {
-        let warnings = ProgramFiles.likelyMistakes(in: [try self.load("A= # later\nB=${NO_SUCH}", "URL: 'x:$PORT'")])
-        #expect(
-            warnings.count == 3
-                && zip(warnings, [".env:1: the comment", ".env:2: a ${", "URL does not expand"]).allSatisfy {
-                    $0.contains($1)
-                }
-        )
+        let entry = try self.load("A= # later\nB=${NO_SUCH}\nC=${A%x}\na.b=1\nNO_SUCH", "URL: 'x:$PORT'")
+        let expected = [
+            ":1: the comment", ":2: a ${...} names no", ":3: a ${ begins no", ":4: a shell may drop",
+            ":5: this line sets nothing", "URL does not expand",
+        ]
+        #expect(ProgramFiles.likelyMistakes(in: [entry]).elementsEqual(expected) { $0.contains($1) })
     }
 
     @Test("only a reload with other values replaces the variables, and a missing file never does")
