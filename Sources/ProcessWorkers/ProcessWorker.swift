@@ -83,7 +83,7 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
 
     private func start() async throws {
         let process = try await GuardedProcess(
-            self.program,
+            self.program.adding(self.program.prepareStart?()),
             stopTime: self.stopTime,
             usesNotifications: self.waitsForReady || self.hasWatchdog
         )

@@ -1,6 +1,7 @@
 import DependencyEngine
 import Glibc
 package import HoldfastProcesses
+import HoldfastUtilities
 public import Logging
 
 /// An external program with its arguments and environment. The total size of the arguments and the environment is
@@ -77,6 +78,10 @@ public struct Program: Sendable {
     /// Called with the exit status if the program ends by itself. If it is set, such an exit is not a failure, and this
     /// function must shut the engine down.
     package var onExit: (@Sendable (Int32) throws -> Void)?
+    /// Returns the further variables that a start would get now. A host competes for a lease only while this succeeds.
+    package var readEnvironment: (@Sendable () throws -> [String: String])?
+    /// Called just before a worker starts the process, after its lease was granted. Returns the further variables.
+    package var prepareStart: (@Sendable () async throws -> [String: String])?
     /// Waits for the program's `Permit`, such as a lease, and returns it. Nil if the program needs none.
     package var acquirePermit: (@Sendable (PermitRequest) async throws -> any ProgramPermit)?
 
@@ -147,7 +152,18 @@ public struct Program: Sendable {
     }
 
     /// Why this host could not run the program now.
-    var hostProblem: String? { self.service().hostProblem ?? self.missingFile }
+    var hostProblem: String? {
+        do {
+            return try self.service().hostProblem ?? self.adding(self.readEnvironment?()).missingFile
+        } catch { return error.readableText }
+    }
+
+    /// Returns a copy with these variables, unless it already sets them.
+    func adding(_ variables: [String: String]?) -> Program {
+        var program: Program = self
+        program.environment.merge(variables ?? [:]) { own, _ in own }
+        return program
+    }
 
     /// Describes the directory or the executable if it cannot be used now.
     package var missingFile: String? {

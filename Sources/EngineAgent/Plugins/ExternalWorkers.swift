@@ -73,12 +73,10 @@ package struct ExternalWorkers: Sendable {
         }
     }
 
-    /// Reads the variables of the programs among these workers again. Blocks. Returns the function that makes their
-    /// next starts use the new values.
-    func rereadVariables(of workers: Set<String>) throws -> @Sendable () -> Void {
+    /// Checks the variables of the programs among these workers, and returns their warnings. Blocks.
+    func checkVariables(of workers: Set<String>) throws -> [String] {
         let affected = self.programs.filter { $0.variables.keys.contains(where: workers.contains) }.flatMap(\.workers)
-        let updates = try affected.filter { workers.contains($0.workerName) }.map { try $0.rereadVariables() }
-        return { for update in updates { update() } }
+        return Set(try affected.filter { workers.contains($0.workerName) }.flatMap { try $0.checkVariables() }).sorted()
     }
 
     /// Reads all files, and decodes the settings of the shared objects. If a changed file is rejected, its previous
@@ -126,6 +124,7 @@ package struct ExternalWorkers: Sendable {
     private func readFiles(into contents: inout Contents) throws {
         let (directory, names) = try self.list()
         let variables = Dictionary(self.programs.flatMap(\.variables)) { first, _ in first }
+        var envFiles: [String: EnvFile] = [:]
         for name in names {
             do {
                 if let loader = self.loader, name.hasSuffix(".so") {
@@ -142,7 +141,11 @@ package struct ExternalWorkers: Sendable {
                 contents.declaredEssential += outline.filter(\.isEssential).map(\.name)
                 var programs = try ProgramFiles.read(file.bytes, path: file.path, directory: self.source.directory)
                 for index in programs.indices {
-                    try programs[index].loadVariables(after: variables, areProtected: self.isProtected)
+                    try programs[index].loadVariables(
+                        after: variables,
+                        areProtected: self.isProtected,
+                        files: &envFiles
+                    )
                 }
                 // Programs often share a file of variables, and so its warnings.
                 for warning in ProgramFiles.likelyMistakes(in: programs) where !contents.warnings.contains(warning) {

@@ -16,8 +16,9 @@ extension AgentRequests {
         if request == .bounce, self.control.bounceStartsParkedWorker {
             _ = try await self.runner.workers(for: .resume, names: names)
         }
-        // This only checks the files. Each program reads them again just before its restart.
-        _ = try await self.control.rereadVariables(for: request, names: names)
+        for warning in try await self.control.checkVariables(for: request, names: names) {
+            notify("warning: \(warning)")
+        }
         if request != .park {
             for file in self.control.plugins?.editedFiles ?? [] {
                 notify("warning: \(file) has changes that do not apply yet: run 'reload'")
@@ -119,7 +120,9 @@ extension AgentRequests {
         do { result = try await self.reload() } catch {
             throw ConfigurationError(KnownSecrets.hide(in: "nothing has changed: \(error.readableText)"))
         }
-        for warning in result.warnings { notify("warning: \(warning)") }
+        for warning in result.warnings + (self.control.plugins?.current.warnings ?? []) {
+            notify("warning: \(warning)")
+        }
         let failures: [String] = result.failures + (self.control.plugins?.unappliedChanges ?? [])
         let affected = waits ? await self.runner.changed(since: before) : []
         let watched = await self.runner.withDependents(affected).compactMap { before[$0] }

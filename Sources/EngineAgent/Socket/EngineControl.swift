@@ -176,7 +176,7 @@ package struct EngineControl: Sendable {
                 }
                 parked.append(name)
             }
-            try await self.rereadVariables(for: .bounce, names: names.filter { !parked.contains($0) })()
+            try await self.checkVariables(for: .bounce, names: names.filter { !parked.contains($0) })
             // The bounce makes a parked periodic worker begin with a round.
             try await self.engine.request(.bounce, names: names)
             return try await self.apply(.resume, to: parked)
@@ -184,7 +184,7 @@ package struct EngineControl: Sendable {
             try await self.engine.request(.park, names: names)
             return try await self.save(.park, names)
         case .resume:
-            try await self.rereadVariables(for: .resume, names: names)()
+            try await self.checkVariables(for: .resume, names: names)
             // Save the change before resuming the worker, because the worker may crash the process as soon as it runs.
             let isSaved: Bool = try await self.save(.resume, names)
             try await self.engine.request(.resume, names: names)
@@ -192,12 +192,13 @@ package struct EngineControl: Sendable {
         }
     }
 
-    /// Reads the variables of the programs that a request would start. Returns the function that applies them.
-    func rereadVariables(for request: OperatorRequest, names: [String]) async throws -> @Sendable () -> Void {
-        guard let plugins = self.plugins, request != .park, !names.isEmpty else { return {} }
+    /// Checks the variables of the programs that a request would start, and returns their warnings.
+    @discardableResult
+    func checkVariables(for request: OperatorRequest, names: [String]) async throws -> [String] {
+        guard let plugins = self.plugins, request != .park, !names.isEmpty else { return [] }
         let workers = try await self.engine.runner.workers(startedBy: request, names: names)
         do {
-            return try await Task(executorPreference: Engine.threads) { try plugins.rereadVariables(of: workers) }.value
+            return try await Task(executorPreference: Engine.threads) { try plugins.checkVariables(of: workers) }.value
         } catch {
             throw Failure.notValid("nothing has changed: \(error.readableText)")
         }

@@ -252,12 +252,10 @@ package struct ProgramDeclaration: AgentSettings {
 
     /// Returns the manifold that runs this declaration, which is that of `entry`.
     ///
-    /// - Parameter jobs: the variables of the jobs that may write the program's files of variables.
     /// - Parameter endStack: receives the exit status of a program with `ends-stack`.
     func manifold(
         for entry: ProgramEntry,
         needs inputs: NamedInputs,
-        after jobs: [ProgramVariables],
         hasCluster: Bool,
         endStack: @escaping @Sendable (Int32) -> Void
     ) -> Manifold {
@@ -268,15 +266,16 @@ package struct ProgramDeclaration: AgentSettings {
             leases,
             _,
             _ in
-            entry.variables[entry.workerName]?.recordStart(at: .sinceBoot(), after: jobs)
-            var program = self.program(self.command, with: try entry.variablesForStart())
+            var program = self.program(self.command, with: [:])
+            program.readEnvironment = { try entry.readVariables().values }
+            program.prepareStart = { try entry.variablesForStart() }
             if self.endsStack { program.onExit = endStack }
             if let address = self.address, let device = self.device { program.floatingAddress = (address, device) }
             guard let lease = self.lease else { return program }
             guard let cluster = leases.first else { throw ConfigurationError(Self.missingCluster) }
             return try cluster.program(program, holding: lease, on: self.terms)
         } ready: { _, _, _, _ in
-            try await self.runProbe(with: entry.variablesForStart())
+            try await self.runProbe(with: entry.variables[entry.workerName]?.values ?? [:])
         }
         .readiness(self.readiness)
         .stopping(graceful: self.stopTimeout)

@@ -87,20 +87,12 @@ package struct ProgramSet {
         var manifold = entry.declaration.manifold(
             for: entry,
             needs: inputs,
-            after: self.jobsThatMayWriteVariables(of: entry).compactMap { $0.variables[$0.name] },
             hasCluster: self.hasCluster,
             endStack: onExit
         )
         if entry.copy != nil { manifold = manifold.joining(ResourceGroup<Void>(entry.name)) }
         (manifold.site, manifold.isFromFile) = (entry.site(), true)
         return manifold
-    }
-
-    /// Returns the jobs for which a program waits, also through other programs, if it has a file of variables.
-    private func jobsThatMayWriteVariables(of entry: ProgramEntry) -> [ProgramEntry] {
-        guard !entry.declaration.envFiles.isEmpty else { return [] }
-        let inputs = self.inputs(of: [entry.name])
-        return self.entries.filter { $0.declaration.job && inputs.contains($0.name) }
     }
 
     /// Returns a program's `needs`, and those of the programs with copies among them. The engine passes a lease on only

@@ -5,7 +5,7 @@ import HoldfastProcesses
 import HoldfastUtilities
 import HoldfastWire
 
-/// The variables with which one program, or one copy, starts. They stay the same after a crash. Thread-safe.
+/// The variables with which the latest process of one program, or of one copy, has started. Thread-safe.
 ///
 /// Two of these objects are equal only if they are identical, so a reload restarts a program by giving it a new one.
 final class ProgramVariables: Equatable, Sendable {
@@ -13,28 +13,14 @@ final class ProgramVariables: Equatable, Sendable {
         /// The program has not started yet. A job may still create its files.
         case unread
         case unreadable
-        /// `isOutdated` says that an operator has restarted the program, or that a job has run again. The program's
-        /// next start then reads the files again.
-        case read([String: String], isOutdated: Bool = false)
+        case read([String: String])
     }
 
     let state: Locked<State>
-    /// The time of the program's latest start, or zero. All objects for one program share it.
-    private let latestStart: Locked<Duration>
 
-    init(_ state: State = .unread, replacing old: ProgramVariables? = nil) {
-        self.state = Locked(state)
-        self.latestStart = old?.latestStart ?? Locked(.zero)
-    }
+    init(_ state: State = .unread) { self.state = Locked(state) }
 
-    /// Records a start. Marks the variables as outdated if one of `jobs` has started since the previous start.
-    func recordStart(at now: Duration, after jobs: [ProgramVariables]) {
-        let previous = self.latestStart.withLock { exchange(&$0, with: now) }
-        guard jobs.contains(where: { job in job.latestStart.withLock { $0 > previous } }) else { return }
-        self.state.withLock { state in
-            if case .read(let values, _) = state { state = .read(values, isOutdated: true) }
-        }
-    }
+    var values: [String: String]? { if case .read(let values) = self.state.withLock({ $0 }) { values } else { nil } }
 
     static func == (left: ProgramVariables, right: ProgramVariables) -> Bool { left === right }
 }
@@ -49,52 +35,61 @@ extension ProgramEntry {
     /// The limit for the names and values of a program together, which is about what Linux accepts for one of them.
     private static let largestVariables = 128 << 10
 
-    /// Returns the variables for a start, and reads them if this is the first one.
+    /// Reads the variables for a new process, and records them.
     func variablesForStart() throws -> [String: String] {
-        let state = self.variables[self.workerName]?.state
-        if case .read(let values, isOutdated: false)? = state?.withLock({ $0 }) { return values }
-        state?.withLock { $0 = .unreadable }
-        let values = try self.readVariables().values
-        state?.withLock { $0 = .read(values) }
+        var state: ProgramVariables.State = .unreadable
+        defer { self.variables[self.workerName]?.state.withLock { $0 = state } }
+        let values: [String: String] = try self.readVariables().values
+        state = .read(values)
         return values
     }
 
-    /// Checks the variables of a program that has started before. Returns the function that makes its next start read
-    /// them again.
-    func rereadVariables() throws -> @Sendable () -> Void {
-        guard let state = self.variables[self.workerName]?.state, case .read = state.withLock({ $0 }) else { return {} }
-        let values = try self.readVariables().values
-        return { state.withLock { $0 = .read(values, isOutdated: true) } }
+    /// Checks the variables before a restart, and returns their warnings.
+    func checkVariables() throws -> [String] {
+        do { return try self.readVariables().warnings } catch is UnreadableFile
+            where self.variables[self.workerName]?.values == nil
+        { return [] }
     }
 
     /// Checks the variables at the agent's start or at a reload, and decides which copies must restart for them.
     ///
-    /// - Parameter previous: the variables of the programs that are installed, by the names of their manifolds.
-    mutating func loadVariables(after previous: [String: ProgramVariables], areProtected: Bool = false) throws {
+    /// - Parameters:
+    ///   - previous: the variables of the programs that are installed, by the names of their manifolds.
+    ///   - files: the files that this load has already read, by their paths.
+    mutating func loadVariables(
+        after previous: [String: ProgramVariables],
+        areProtected: Bool = false,
+        files: inout [String: EnvFile]
+    ) throws {
         self.hasProtectedFiles = areProtected
         for worker in self.workers {
             let old = previous[worker.workerName] ?? ProgramVariables()
-            let state = old.state.withLock { $0 }
-            var new = state == .unreadable ? ProgramVariables(replacing: old) : old
+            var new = old.state.withLock { $0 } == .unreadable ? ProgramVariables() : old
             do {
-                let (values, warnings) = try worker.readVariables()
-                if case .read(let used, _) = state, used != values {
-                    new = ProgramVariables(.read(values), replacing: old)
-                }
+                let (values, warnings) = try worker.readVariables(from: &files)
+                if let used = old.values, used != values { new = ProgramVariables(.read(values)) }
                 self.warnings += warnings.filter { !self.warnings.contains($0) }
                 self.searchPath = values["PATH"]
             } catch let error as UnreadableFile {
                 // Do not replace a running program with one that cannot start.
-                if case .read = state { throw error }
+                if old.values != nil { throw error }
                 self.unreadableFile = error.description
             }
             self.variables[worker.workerName] = new
         }
     }
 
-    /// Returns what the program gets in addition to the agent's own variables. Also checks the URL of its probe.
-    private func readVariables() throws -> (values: [String: String], warnings: [String]) {
-        let result = try self.expandVariables()
+    /// Returns what the program would get now in addition to the agent's own variables.
+    func readVariables() throws -> (values: [String: String], warnings: [String]) {
+        var files: [String: EnvFile] = [:]
+        return try self.readVariables(from: &files)
+    }
+
+    /// Also checks the URL of the probe.
+    private func readVariables(from files: inout [String: EnvFile]) throws -> (
+        values: [String: String], warnings: [String]
+    ) {
+        let result = try self.expandVariables(from: &files)
         // The lease of a program that it needs can cover it too.
         let variables = result.values.merging(LeaseEnvironment.examples) { own, _ in own }
         do { _ = try self.declaration.probe.url.map { try NetworkProbe($0, variables: variables) } } catch {
@@ -103,8 +98,9 @@ extension ProgramEntry {
         return result
     }
 
-    private func expandVariables() throws -> (values: [String: String], warnings: [String]) {
-        var files: [String: EnvFile] = [:]
+    private func expandVariables(from files: inout [String: EnvFile]) throws -> (
+        values: [String: String], warnings: [String]
+    ) {
         guard !self.declaration.envFiles.isEmpty || !self.declaration.environment.isEmpty || self.copy != nil else {
             return ([:], [])
         }

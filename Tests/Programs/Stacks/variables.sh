@@ -13,8 +13,9 @@ await 'grep -x "sword1 /nonexistent/bin" /tmp/web'
 echo PASSWORD=sword2 >.env
 engine signal web KILL
 started mail 2
+await '[ $(wc -l </tmp/mail) = 2 ]'
 holdfast-agent restart web
-[ "$(xargs </tmp/mail)" = 'sword1 sword1 sword2' ]
+[ "$(xargs </tmp/mail)" = 'sword1 sword2 sword2' ]
 holdfast-agent reload | grep -x 'nothing that runs has changed'
 echo PASSWORD=sword3 >.env
 holdfast-agent reload | grep -x 'restarted mail, web'
@@ -31,16 +32,10 @@ sed -i 's/^make:.*/make: {command: echo PASSWORD=sword5 >.env, job: true}/' hold
 holdfast-agent reload
 started mail 5
 await 'grep "^sword5 " /tmp/web && grep -x sword5 /tmp/mail'
-echo PASSWORD=sword6 >.env
-engine signal web KILL
-started mail 6
-await '[ "$(tail -n 3 /tmp/mail | xargs)" = "sword3 sword5 sword5" ]'
-# The same applies to a new job, although the declaration of mail stays the same.
-echo PASSWORD=sword5 >.env
-sed -i 's/needs: make/needs: [make, renew]/' holdfast.yaml
-echo 'renew: {command: echo PASSWORD=sword7 >.env, job: true}' >>holdfast.yaml
-holdfast-agent reload
-await 'grep -x sword7 /tmp/mail'
+
+# A warning about a line reaches the operator.
+echo 'PASSWORD=sword${six}' >.env
+for command in reload 'restart web'; do holdfast-agent $command 2>&1 | tee -a errors | grep 'warning: /shop/.env:1: '; done
 
 (holdfast-agent status --format json; holdfast-agent logs; curl '127.0.0.1:8081/?worker=web') >shown
 fails 1 grep sword shown errors log

@@ -19,7 +19,8 @@ import Testing
         try file?.write(toFile: "\(self.folder)/.env", atomically: false, encoding: .utf8)
         let text = "a:\n  command: x\n  env-file: .env\n  environment: {\(environment)}"
         var entry = try ProgramFiles.read(Array(text.utf8), path: "stack", directory: self.folder)[0]
-        try entry.loadVariables(after: old?.variables ?? [:])
+        var files: [String: EnvFile] = [:]
+        try entry.loadVariables(after: old?.variables ?? [:], files: &files)
         return entry
     }
 
@@ -112,34 +113,37 @@ import Testing
         #expect(ProgramFiles.likelyMistakes(in: [entry]).elementsEqual(expected) { $0.contains($1) })
     }
 
-    @Test("only a reload with other values replaces the variables, and a missing file never does")
+    @Test("each start reads the files, and a reload compares them with the values of the latest start")
     func reloads() throws {
         let first = try self.load(nil)
-        #expect(first.unreadableFile?.hasPrefix("stack:3: ") == true)
+        #expect(try first.unreadableFile?.hasPrefix("stack:3: ") == true && first.checkVariables().isEmpty)
         _ = try self.load("A=1")
         #expect(try first.variablesForStart() == ["A": "1"])
         #expect(try self.load("# moved", "A: 1", after: first).variables == first.variables)
         #expect(try self.load("A=2", after: first).variables != first.variables)
-        #expect(try first.variablesForStart() == ["A": "1"])
-        try first.rereadVariables()()
+        #expect(try first.checkVariables().isEmpty && first.variables["a"]?.values == ["A": "1"])
+        #expect(try first.variablesForStart() == ["A": "2"])
         #expect(try self.load("A=2", after: first).variables == first.variables)
         #expect(throws: (any Error).self) { try self.load(nil, after: first) }
-        _ = try self.load("A=3")
-        #expect(try first.variablesForStart() == ["A": "3"])
-        _ = try self.load("A=4")
-        #expect(try first.variablesForStart() == ["A": "3"])
+        #expect(throws: (any Error).self) { try first.checkVariables() }
+        #expect(throws: (any Error).self) { try first.variablesForStart() }
+        #expect(try self.load("A=2", after: first).variables != first.variables, "a repair ends the delay")
     }
 
     @Test("a protected declaration cannot name a file that others may write")
     func protection() throws {
         var entry = try self.load("A=1")
+        func reload(areProtected: Bool) throws {
+            var files: [String: EnvFile] = [:]
+            try entry.loadVariables(after: [:], areProtected: areProtected, files: &files)
+        }
         for path in [self.folder, "\(self.folder)/.env"] {
             try FileManager.default.setAttributes([.posixPermissions: 0o700], ofItemAtPath: path)
         }
-        try entry.loadVariables(after: [:], areProtected: true)
+        try reload(areProtected: true)
         try FileManager.default.setAttributes([.posixPermissions: 0o666], ofItemAtPath: "\(self.folder)/.env")
-        try entry.loadVariables(after: [:])
-        #expect(throws: ConfigurationError.self) { try entry.loadVariables(after: [:], areProtected: true) }
+        try reload(areProtected: false)
+        #expect(throws: ConfigurationError.self) { try reload(areProtected: true) }
     }
 
     @Test(
