@@ -22,6 +22,7 @@ struct StackWording: AgentWording {
 
     func label(of program: WorkerSummary) -> String {
         switch program.state {
+        case .ready where program.failsProbe: "failing"
         case .ready: program.isJob ? "done" : "ready"
         case .started where program.isStandby: program.isActiveElsewhere ? "standby" : "waiting"
         case .starting, .started: program.isJob ? "running" : "starting"
@@ -110,6 +111,8 @@ struct StackWording: AgentWording {
         case .failed: return "failed: \(event.error ?? "")" + (delay.map { " (next attempt in \($0))" } ?? "")
         case .bounced where program.stopReason == .bounceRequestedByWorker: return "stops: \(event.reason ?? "")"
         case .bounced: return "restarts\(delay.map { " in \($0)" } ?? ""): \(event.reason ?? "")"
+        case .degraded: return "is failing: \(event.reason ?? "")"
+        case .recovered: return "passes its probe again"
         case .abandoned: return "cannot be killed, and may still run"
         case .warning: return (event.reason ?? "") + (event.error.map { ": \($0)" } ?? "")
         case .parked: return event.error.map { "failed, and is not restarted: \($0)" }
@@ -123,7 +126,7 @@ struct StackWording: AgentWording {
             case .parked: "stopped on request"
             default: "stopped: \(event.reason ?? "")"
             }
-        case .installed, .uninstalled, .starting, .started, .stopping, .resumed, .degraded, .recovered, .engine:
+        case .installed, .uninstalled, .starting, .started, .stopping, .resumed, .engine:
             return nil
         }
     }

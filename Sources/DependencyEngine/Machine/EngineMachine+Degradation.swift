@@ -12,6 +12,11 @@ extension EngineMachine {
         if let reason = self.degradation(of: id) { self.report(.degraded, id, reason: reason) }
     }
 
+    /// Whether a ready worker cannot serve, because its probe keeps failing; see `Manifold.probeInterval`.
+    func failsProbe(_ id: ManifoldID) -> Bool {
+        self.nodes[id].manifold?.probeInterval != nil && self.degradation(of: id) != nil
+    }
+
     /// Why a ready worker is degraded, or why a leadership does not campaign. Nil for any other manifold.
     func degradation(of id: ManifoldID) -> String? {
         self.nodes[id].isReady ? self.nodes[id].degradation : self.abstention(of: id).map(self.text(ofAbstention:))

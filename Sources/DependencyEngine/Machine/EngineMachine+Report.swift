@@ -126,7 +126,9 @@ extension EngineMachine {
     private func reasonForState(_ id: ManifoldID, now: Duration) -> String? {
         guard self.nodes[id].manifold != nil else { return "not installed" }
         // Most manifolds are ready, so check this first to save time.
-        if self.nodes[id].isReady { return self.degradation(of: id).map { "degraded: \($0)" } }
+        if self.nodes[id].isReady {
+            return self.degradation(of: id).map { self.failsProbe(id) ? $0 : "degraded: \($0)" }
+        }
         if let what = self.nodes[id].offReason {
             return "is a standby and waits for \(what)" + self.earlierFailures(id)
         }

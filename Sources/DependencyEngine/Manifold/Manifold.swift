@@ -80,6 +80,8 @@ public struct Manifold: Sendable {
     package var form = Form.worker
     /// Whether the manifold was declared with `ready:`.
     package var hasProbe = false
+    /// If set, the probe keeps running at this interval, and the worker is degraded while it keeps failing.
+    package var probeInterval: Duration?
     /// The values of the inputs that are settings. A reload restarts the worker if they differ.
     var settings: [DeclaredSetting] = []
     /// Whether the manifold has the input `.engine`.

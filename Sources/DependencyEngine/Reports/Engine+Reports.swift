@@ -128,10 +128,12 @@ extension EngineRunner {
         return report
     }
 
-    /// Whether a worker is ready, and has run for long enough that commands and health checks may rely on it.
+    /// Whether commands and health checks may rely on a worker: it is ready, has run for long enough, and does not fail
+    /// its probe.
     package func isSteady(_ name: String) -> Bool {
         self.machine.ids[name].map {
             self.machine.nodes[$0].isReady && !self.machine.isOnTrial($0, now: self.clock.elapsed)
+                && !self.machine.failsProbe($0)
         } ?? false
     }
 

@@ -70,6 +70,7 @@ package struct WorkerSummary: Sendable {
     package let isActiveElsewhere: Bool
     package let isParkedOnRequest: Bool
     package let waitsForAbandoned: Bool
+    package let failsProbe: Bool
     package let failuresInARow: Int
     /// Why the worker is stopping, or why it has stopped if this summary belongs to such an event.
     package var stopReason: StopReason?
@@ -95,6 +96,7 @@ extension EngineMachine {
             isActiveElsewhere: node.isOff,
             isParkedOnRequest: node.hold == .parkedOnRequest,
             waitsForAbandoned: node.waitsForAbandoned,
+            failsProbe: self.failsProbe(id),
             failuresInARow: node.failures.inARow,
             stopReason: stopReason
         )

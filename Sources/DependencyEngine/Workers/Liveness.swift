@@ -54,7 +54,7 @@ extension WorkerHandle {
             case .probed(let interval, let failures):
                 try? await self.failedProbe(of: started, every: interval, failures: failures)
             case .heartbeat(let limit): try? await self.missedHeartbeat(within: limit)
-            case nil: nil
+            case nil: try? await self.failedProbe(of: started, every: self.manifold.probeInterval, failures: .max)
             }
         guard let problem, liveness == self.liveness else { return }
         self.engine.onThread { engine in
@@ -82,24 +82,34 @@ extension WorkerHandle {
         }
     }
 
-    private func failedProbe(of started: Manifold.StartedWorker, every interval: Duration, failures: Int) async throws
-        -> String
+    private func failedProbe(of started: Manifold.StartedWorker, every interval: Duration?, failures: Int) async throws
+        -> String?
     {
+        guard let interval else { return nil }
         let clock = self.engine.clock.forTimers
+        let failuresInARow: Locked<Int> = .init(0)
         return try await ProbeRules.waitUntilStuck(every: interval, failures: failures, clock: clock) { limit in
             let isChecked = await self.engine.livenessStart(of: self) != nil
+            let result: Locked<(isKnown: Bool, problem: String?)> = .init((false, nil))
+            @Sendable func finish(_ error: (any Error)?) {
+                let problem: String? = isChecked ? error?.readableText : nil
+                let isFirst: Bool = result.withLock { !exchange(&$0, with: $0.isKnown ? $0 : (true, problem)).isKnown }
+                guard isFirst, self.manifold.probeInterval != nil else { return }
+                let before: Int = failuresInARow.withLock { exchange(&$0, with: problem == nil ? 0 : $0 + 1) }
+                guard before + (problem == nil ? 0 : 1) >= ProbeRules.failureLimit else { return }
+                self.sendUnlessEnded(.degraded(problem.map { "its probe fails: \(KnownSecrets.hide(in: $0))" }))
+            }
             // Run the probe in its own task and do not await that task, because the probe may be stuck like its worker.
-            // The result stays a time-out unless the probe returns within `limit`.
-            let error = Locked<(any Error)?>(ProbeTimeout(limit: limit))
             let call = try self.startProbe {
                 do {
                     if isChecked { try await started.probe?() }
-                    error.withLock { $0 = nil }
-                } catch let failure { error.withLock { $0 = failure } }
+                    finish(nil)
+                } catch { finish(error) }
             }
             defer { self.cancelLater(call) }
             try await clock.sleep(for: limit)
-            return isChecked ? error.withLock { $0 }?.readableText : nil
+            finish(ProbeTimeout(limit: limit))
+            return result.withLock { $0.problem }
         }
     }
 }

@@ -56,7 +56,12 @@ extension EngineRunner {
         }
         let unrequested = self.unrequestedWorkers
         let installed = report.manifolds.filter { $0.state != .unknown && !unrequested.contains($0.name) }
-        let ready = Set(installed.filter { $0.state == .ready }.map(\.name))
+        let ready = Set(
+            installed.filter {
+                $0.state == .ready && ($0.degraded == nil || self.summary(of: $0.name)?.failsProbe != true)
+            }
+            .map(\.name)
+        )
         let standby = report.addingWaiters(to: Set(installed.filter { $0.standby }.map(\.name)))
         let named = rules.essential?.flatMap(self.names(matching:)).filter { !unrequested.contains($0) }
         let own = named ?? self.essentialByDefault(installed)
@@ -64,8 +69,10 @@ extension EngineRunner {
         let counted = programs.isEmpty && rules.watchesAll ? installed.map(\.name) : programs
         // It is too early to trust these programs. One that restarts after each batch of work stays trusted.
         var justStarted = Set(
-            installed.filter { $0.state == .ready && ($0.generation == 1 || $0.attempt > 1) && !self.isSteady($0.name) }
-                .map(\.name)
+            installed.filter {
+                ready.contains($0.name) && ($0.generation == 1 || $0.attempt > 1) && !self.isSteady($0.name)
+            }
+            .map(\.name)
         )
         // Find the workers that wait for their next start without having failed. For example, a worker that processes
         // batches ends after each batch.
@@ -98,7 +105,7 @@ extension EngineRunner {
             isReady: ready.union(excused).isSuperset(of: own + programs) && justStarted.isDisjoint(with: programs),
             isHealthy: missing == nil && recent == nil,
             summary:
-                "\(listed.count { $0.state == .ready && !unsettled.contains($0.name) }) of \(listed.count) \(self.wording.nouns.worker)s are ready"
+                "\(listed.count { ready.contains($0.name) && !unsettled.contains($0.name) }) of \(listed.count) \(self.wording.nouns.worker)s are ready"
         )
         if !standby.isEmpty { health.summary += ", \(standby.count) on standby" }
         let degraded = listed.filter { $0.degraded != nil }
@@ -112,7 +119,9 @@ extension EngineRunner {
         } else if let name = missing ?? (installed.first { $0.state == .backingOff && $0.isFailing } ?? failing)?.name
             ?? self.blockedStandby
         {
-            let cause = try? self.why(name).rootCauses.first
+            let cause = (try? self.why(name)).flatMap {
+                $0.state == .ready ? $0.rootCauses.first ?? $0 : $0.rootCauses.first
+            }
             health.cause = (cause?.name ?? name, cause?.reason ?? "not installed")
             health.changesWithTime = cause?.retryInMilliseconds != nil
         } else if recent == nil, let worker = degraded.first {
@@ -136,7 +145,7 @@ extension EngineRunner {
         let copies = self.copies(of: name)
         if let copy = copies.first(where: self.isSteady) ?? copies.first { return try self.health(of: copy) }
         guard let worker = self.summary(of: name) else { throw .unknownManifold(name) }
-        guard worker.state == .ready else {
+        guard worker.state == .ready, !worker.failsProbe else {
             let explanation = try self.why(name)
             return (false, self.text(of: explanation), self.states(in: explanation))
         }

@@ -178,10 +178,11 @@ extension AgentRequests {
 extension EngineRunner {
     fileprivate func reports(of names: [String]) -> [ManifoldReport] { names.compactMap(self.report(of:)) }
 
-    /// The copies of a program. The ready ones come last, so that a restart never begins with the only one that serves.
+    /// The copies of a program. The steady ones come last, so that a restart never begins with the only one that serves.
     fileprivate func copiesToChange(of name: String) -> [ManifoldReport] {
         let copies = self.reports(of: self.copies(of: name))
-        return copies.filter { $0.state != .ready } + copies.filter { $0.state == .ready }
+        let steady: Set<String> = Set(copies.map(\.name).filter(self.isSteady))
+        return copies.filter { !steady.contains($0.name) } + copies.filter { steady.contains($0.name) }
     }
 
     fileprivate func hasRunningCopy(_ name: String) -> Bool {
@@ -225,6 +226,8 @@ extension EngineRunner {
         }
         guard self.state == .running else { return outcome(false, "does not run, because the agent is stopping") }
         switch worker.state {
+        case .ready where self.summary(of: name)?.failsProbe == true:
+            return outcome(false, "is failing: \(worker.reason ?? "")")
         case .ready:
             return self.isSteady(name)
                 ? outcome(true, self.summary(of: name)?.isJob == true ? "is done" : "is ready") : nil

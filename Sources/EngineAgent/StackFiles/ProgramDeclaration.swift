@@ -285,6 +285,7 @@ package struct ProgramDeclaration: AgentSettings {
         .restart(self.endsStack ? RestartPolicy(budget: 1, exhausted: .endEngine(code: EXIT_FAILURE)) : .standard)
         manifold.form = self.job ? .job : .worker
         manifold.hasProbe = !self.probe.isEmpty
+        if manifold.hasProbe { manifold.probeInterval = self.probeInterval }
         manifold.isManualJob = self.manual && self.job && !self.endsStack
         guard self.watchdogLimit > .zero else { return manifold }
         guard manifold.hasProbe else { return manifold.liveness(.heartbeat(within: self.watchdogLimit)) }

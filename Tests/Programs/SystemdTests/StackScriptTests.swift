@@ -27,7 +27,7 @@ struct StackCommandTests {
 
 @Suite(.slow, .serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() })
 struct StackOutcomeTests {
-    @Test("a stack reports what its programs do", arguments: ["outcomes", "output", "journal"])
+    @Test("a stack reports what its programs do", arguments: ["outcomes", "output", "journal", "probes"])
     func script(name: String) async throws { try await runScript(name) }
 }
 
