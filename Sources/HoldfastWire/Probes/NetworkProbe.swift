@@ -16,8 +16,12 @@ package struct NetworkProbe: Sendable {
     /// How much of a response is read. Some servers log an error if their client leaves in the middle of a response.
     static let mostBytes = 64 << 10
 
+    /// How many redirects a probe follows.
+    static let mostRedirects: Int = 10
+
     private let host: String
     private let port: Int
+    private let url: URL?
     /// Nil if the probe only connects.
     private let request: HTTPRequestHead?
 
@@ -37,7 +41,8 @@ package struct NetworkProbe: Sendable {
                 #"can use only http:// and tcp:// by itself: write a command, such as 'curl -fsS --noproxy "*" URL'"#
             )
         }
-        guard !text.contains(/\$[A-Z_]/) else {
+        let afterDollars: [Character] = text.split(separator: "$").dropFirst().compactMap(\.first)
+        guard !afterDollars.contains(where: { $0.isUppercase || $0 == "_" }) else {
             throw VariableError("does not expand $NAME without braces: write ${NAME}, or %24 for the character")
         }
         let expanded = try text.expandingVariables { name in
@@ -48,7 +53,7 @@ package struct NetworkProbe: Sendable {
             let host = url.encodedHost, !host.isEmpty,
             let port = url.port ?? (scheme == "http" ? 80 : nil), (1...65_535).contains(port)
         else { throw VariableError("must be a URL with a host and a port, such as \(example)") }
-        (self.host, self.port) = (host.filter { $0 != "[" && $0 != "]" }, port)
+        (self.host, self.port, self.url) = (host.filter { $0 != "[" && $0 != "]" }, port, url.url)
         var headers: HTTPHeaders = [
             "Host": host + (url.port.map { ":\($0)" } ?? ""), "User-Agent": "holdfast-probe", "Accept": "*/*",
             "Connection": "close",
@@ -59,18 +64,38 @@ package struct NetworkProbe: Sendable {
                 value: "Basic " + Data("\(user):\(url.password ?? "")".utf8).base64EncodedString()
             )
         }
-        let target =
-            (url.percentEncodedPath.isEmpty ? "/" : url.percentEncodedPath)
-            + (url.percentEncodedQuery.map { "?\($0)" } ?? "")
         self.request =
-            scheme == "http" ? HTTPRequestHead(version: .http1_1, method: .GET, uri: target, headers: headers) : nil
+            scheme == "http"
+            ? HTTPRequestHead(version: .http1_1, method: .GET, uri: url.requestTarget, headers: headers) : nil
     }
 
     /// Checks the server once. Throws an error that names the status or the problem, or `CancellationError`.
+    ///
+    /// As in the kubelet, a redirect within the server is followed, and one to anywhere else is a success.
     package func check(within limit: Duration) async throws {
-        let (loop, result) = (MultiThreadedEventLoopGroup.singleton.next(), FirstResult<Void>())
+        let deadline: NIODeadline = .now() + TimeAmount(limit)
+        var (request, url): (HTTPRequestHead?, URL?) = (self.request, self.url)
+        for _ in 0...Self.mostRedirects {
+            guard let location = try await self.send(request, within: limit, until: deadline) else { return }
+            url = URL(string: location, relativeTo: url)?.absoluteURL
+            guard let next = url.flatMap({ URLComponents(url: $0, resolvingAgainstBaseURL: true) }) else {
+                throw Failure(description: "it redirects to an invalid URL")
+            }
+            guard next.scheme?.lowercased() == "http", next.port ?? 80 == self.port,
+                url?.host()?.lowercased() == self.url?.host()?.lowercased()
+            else { return }
+            request?.uri = next.requestTarget
+        }
+        throw Failure(description: "it redirects more than \(Self.mostRedirects) times")
+    }
+
+    /// Connects, and sends the request if there is one. Returns the `Location` of a redirect.
+    private func send(_ request: HTTPRequestHead?, within limit: Duration, until deadline: NIODeadline) async throws
+        -> String?
+    {
+        let (loop, result) = (MultiThreadedEventLoopGroup.singleton.next(), FirstResult<String?>())
         let end = loop.makePromise(of: Void.self)
-        let timer = loop.scheduleTask(in: TimeAmount(limit)) {
+        let timer = loop.scheduleTask(deadline: deadline) {
             result.complete(.failure(Failure(description: "no answer within \(limit)")))
         }
         defer {
@@ -82,9 +107,9 @@ package struct NetworkProbe: Sendable {
         (address.map { bootstrap.connect(to: $0) } ?? bootstrap.connect(host: self.host, port: self.port))
             .flatMapThrowing { channel in
                 end.futureResult.whenComplete { _ in channel.close(promise: nil) }
-                guard let request = self.request else { return _ = result.complete(.success(())) }
-                let reader = ResponseReader {
-                    result.complete($0.map { .failure(Failure(description: $0)) } ?? .success(()))
+                guard let request else { return _ = result.complete(.success(nil)) }
+                let reader = ResponseReader { problem, location in
+                    result.complete(problem.map { .failure(Failure(description: $0)) } ?? .success(location))
                 }
                 try channel.pipeline.syncOperations.addHandlers(
                     ByteLimit(onExcess: reader.finish),
@@ -95,7 +120,7 @@ package struct NetworkProbe: Sendable {
                 channel.write(HTTPClientRequestPart.head(request), promise: nil)
                 channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
             }.whenFailure { result.complete(.failure(Failure(description: Self.describe($0)))) }
-        try await result.valueUnlessCancelled()
+        return try await result.valueUnlessCancelled()
     }
 
     fileprivate static func describe(_ error: any Error) -> String {
@@ -107,28 +132,40 @@ package struct NetworkProbe: Sendable {
     }
 }
 
+extension URLComponents {
+    /// The path and the query, as the first line of a request has them.
+    fileprivate var requestTarget: String {
+        (self.percentEncodedPath.isEmpty ? "/" : self.percentEncodedPath)
+            + (self.percentEncodedQuery.map { "?\($0)" } ?? "")
+    }
+}
+
 /// Judges a response by its status.
 private final class ResponseReader: ChannelInboundHandler {
     typealias InboundIn = HTTPClientResponsePart
 
-    /// Receives the problem, or nil after a success. Only the first call counts.
-    private let report: (String?) -> Void
+    /// Receives the problem, or nil after a success, and the target of a redirect. Only the first call counts.
+    private let report: (String?, _ location: String?) -> Void
     private var problem: String? = "the server has sent no HTTP response"
+    private var location: String?
 
-    init(report: @escaping (String?) -> Void) { self.report = report }
+    init(report: @escaping (String?, String?) -> Void) { self.report = report }
 
-    func finish() { self.report(self.problem) }
+    func finish() { self.report(self.problem, self.location) }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         switch Self.unwrapInboundIn(data) {
         case .head(let head):
             self.problem = (200...399).contains(head.status.code) ? nil : "HTTP status \(head.status.code)"
+            self.location = [301, 302, 303, 307, 308].contains(head.status.code) ? head.headers["Location"].first : nil
         case .body: break
         case .end: self.finish()
         }
     }
 
-    func errorCaught(context: ChannelHandlerContext, error: any Error) { self.report(NetworkProbe.describe(error)) }
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        self.report(NetworkProbe.describe(error), nil)
+    }
 
     func channelInactive(context: ChannelHandlerContext) { self.finish() }
 }

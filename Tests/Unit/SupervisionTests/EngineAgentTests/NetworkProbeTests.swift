@@ -10,16 +10,23 @@ import Testing
     private final class Server: ChannelInboundHandler, Sendable {
         typealias InboundIn = ByteBuffer
 
-        let response: String
-        let request = Locked("")
+        let responses: [String]
+        let requests = Locked<[String]>([])
 
-        init(_ response: String) { self.response = response }
+        /// The last response answers all further requests. `PORT` in it is the server's port.
+        init(_ responses: String...) { self.responses = responses }
+
+        init(responses: [String]) { self.responses = responses }
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-            self.request.withLock { $0 += String(buffer: Self.unwrapInboundIn(data)) }
             let channel = context.channel
-            channel.writeAndFlush(ByteBuffer(string: self.response)).whenComplete { _ in
-                if !self.response.hasSuffix("...") { channel.close(promise: nil) }
+            let response = self.requests.withLock {
+                $0.append(String(buffer: Self.unwrapInboundIn(data)))
+                return self.responses[min($0.count, self.responses.count) - 1]
+            }
+            .replacing("PORT", with: "\(channel.localAddress?.port ?? 0)")
+            channel.writeAndFlush(ByteBuffer(string: response)).whenComplete { _ in
+                if !response.hasSuffix("...") { channel.close(promise: nil) }
             }
         }
     }
@@ -40,7 +47,7 @@ import Testing
         arguments: [
             ("HTTP/1.1 200 OK\r\n\r\nfine", nil), ("HTTP/1.0 399 X\r\n\r\n", nil),
             ("HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 204 No Content\r\n\r\n...", nil),
-            ("HTTP/1.1 302 Found\r\nLocation: /x\r\nContent-Length: 0\r\n\r\n", nil),
+            ("HTTP/1.1 302 Found\r\nContent-Length: 0\r\n\r\n", nil),
             ("HTTP/1.1 400 Bad\r\n\r\n", "HTTP status 400"), ("HTTP/1.1 503 swordfish\r\n\r\n", "HTTP status 503"),
             ("SSH-2.0-OpenSSH\r\n", "the answer is not a complete HTTP response"),
             ("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\ncut", "the answer is not a complete HTTP response"),
@@ -48,6 +55,28 @@ import Testing
     )
     func responses(response: String, expected: String?) async throws {
         #expect(try await self.problem("http://127.0.0.1:${PORT}", Server(response)) == expected)
+    }
+
+    @Test(
+        "a probe follows a redirect within its server, and accepts any other",
+        arguments: [
+            ("/a/health/", "/a/health/"), ("b?c=d#e", "/a/b?c=d"), ("HTTP://127.0.0.1:PORT", "/"),
+            ("https://127.0.0.1:PORT/", nil), ("http://127.0.0.1/", nil), ("//127.0.0.2:PORT/", nil),
+        ] as [(String, String?)]
+    )
+    func redirects(location: String, target: String?) async throws {
+        let server = Server("HTTP/1.1 301 Moved\r\nLocation: \(location)\r\n\r\n", "HTTP/1.1 503 Down\r\n\r\n")
+        let problem = try await self.problem("http://127.0.0.1:${PORT}/a/health", server)
+        let targets = server.requests.withLock { $0 }.dropFirst().map { String($0.split(separator: " ")[1]) }
+        #expect(problem == target.map { _ in "HTTP status 503" } && targets == [target].compactMap(\.self))
+    }
+
+    @Test("a probe follows ten redirects", arguments: [10, 11])
+    func manyRedirects(count: Int) async throws {
+        let redirects = [String](repeating: "HTTP/1.1 307 Again\r\nLocation: /\r\n\r\n", count: count)
+        let server = Server(responses: redirects + ["HTTP/1.1 200 OK\r\n\r\n"])
+        let problem = try await self.problem("http://127.0.0.1:${PORT}", server)
+        #expect(problem == (count == 10 ? nil : "it redirects more than 10 times"))
     }
 
     @Test("a probe does not wait for the end of a long response")
@@ -76,7 +105,7 @@ import Testing
     func request() async throws {
         let server = Server("HTTP/1.1 200 OK\r\n\r\n")
         #expect(try await self.problem("http://a:b@localhost:${PORT}/x%20y?z=1#w", server) == nil)
-        let request = server.request.withLock { $0 }
+        let request = server.requests.withLock { $0.joined() }
         #expect(request.hasPrefix("GET /x%20y?z=1 HTTP/1.1\r\nHost: localhost:") && request.contains("Basic YTpi"))
     }
 
