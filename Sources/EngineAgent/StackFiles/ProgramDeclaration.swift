@@ -235,13 +235,12 @@ package struct ProgramDeclaration: AgentSettings {
         }.first
     }
 
-    private func runProbe(with variables: [String: String]) async throws {
-        guard let url = self.probe.url else {
+    private func runProbe(of entry: ProgramEntry) async throws {
+        let variables: [String: String] = entry.variables[entry.workerName]?.values ?? [:]
+        guard let probe = try entry.networkProbe(with: variables) else {
             return try await self.program(self.probe, with: variables).run(logLevel: .debug, stopTime: .zero)
         }
-        try await NetworkProbe(url, variables: variables.merging(Permits.current.environment) { $1 }).check(
-            within: max(self.probeInterval, .seconds(1))
-        )
+        try await probe.check(within: max(self.probeInterval, .seconds(1)))
     }
 
     private var readiness: Readiness {
@@ -255,6 +254,7 @@ package struct ProgramDeclaration: AgentSettings {
     /// - Parameter endStack: receives the exit status of a program with `ends-stack`.
     func manifold(
         for entry: ProgramEntry,
+        among programs: [ProgramEntry],
         needs inputs: NamedInputs,
         hasCluster: Bool,
         endStack: @escaping @Sendable (Int32) -> Void
@@ -268,14 +268,14 @@ package struct ProgramDeclaration: AgentSettings {
             _ in
             var program = self.program(self.command, with: [:])
             program.readEnvironment = { try entry.readVariables().values }
-            program.prepareStart = { try entry.variablesForStart() }
+            program.prepareStart = { try await entry.prepareStart(among: programs) }
             if self.endsStack { program.onExit = endStack }
             if let address = self.address, let device = self.device { program.floatingAddress = (address, device) }
             guard let lease = self.lease else { return program }
             guard let cluster = leases.first else { throw ConfigurationError(Self.missingCluster) }
             return try cluster.program(program, holding: lease, on: self.terms)
         } ready: { _, _, _, _ in
-            try await self.runProbe(with: entry.variables[entry.workerName]?.values ?? [:])
+            try await self.runProbe(of: entry)
         }
         .readiness(self.readiness)
         .stopping(graceful: self.stopTimeout)

@@ -86,6 +86,7 @@ package struct ProgramSet {
         }
         var manifold = entry.declaration.manifold(
             for: entry,
+            among: self.entries,
             needs: inputs,
             hasCluster: self.hasCluster,
             endStack: onExit

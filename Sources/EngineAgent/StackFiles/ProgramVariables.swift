@@ -4,6 +4,7 @@ import HoldfastExternalPrograms
 import HoldfastProcesses
 import HoldfastUtilities
 import HoldfastWire
+import ProcessWorkers
 
 /// The variables with which the latest process of one program, or of one copy, has started. Thread-safe.
 ///
@@ -25,6 +26,11 @@ final class ProgramVariables: Equatable, Sendable {
     static func == (left: ProgramVariables, right: ProgramVariables) -> Bool { left === right }
 }
 
+extension [String: String] {
+    /// The variables for checking a probe's URL before a start. The lease of a program that it needs can cover it too.
+    fileprivate var withLeaseExamples: Self { self.merging(LeaseEnvironment.examples) { own, _ in own } }
+}
+
 /// A file of variables is missing, or cannot be read.
 private struct UnreadableFile: Error, CustomStringConvertible {
     let description: String
@@ -41,6 +47,24 @@ extension ProgramEntry {
         defer { self.variables[self.workerName]?.state.withLock { $0 = state } }
         let values: [String: String] = try self.readVariables().values
         state = .read(values)
+        return values
+    }
+
+    /// Returns the variables for a new process. Throws if another server would answer its probe.
+    ///
+    /// - Parameter programs: all programs. If another one probes the same port, that port may be in use.
+    func prepareStart(among programs: [ProgramEntry]) async throws -> [String: String] {
+        let values: [String: String] = try self.variablesForStart()
+        guard let probe = try self.networkProbe(with: values), let problem = await probe.problemBeforeStart() else {
+            return values
+        }
+        let others: [ProgramEntry] = programs.filter { $0.name != self.name && $0.declaration.probe.url != nil }
+        let isShared: Bool = others.flatMap(\.workers).contains { other in
+            let values: [String: String]? =
+                other.variables[other.workerName]?.values ?? (try? other.readVariables().values)
+            return (try? other.networkProbe(with: values ?? [:]))?.localAddress?.port == probe.localAddress?.port
+        }
+        guard isShared else { throw ConfigurationError(problem) }
         return values
     }
 
@@ -62,11 +86,20 @@ extension ProgramEntry {
         files: inout [String: EnvFile]
     ) throws {
         self.hasProtectedFiles = areProtected
+        var addresses: Set<String> = []
         for worker in self.workers {
             let old = previous[worker.workerName] ?? ProgramVariables()
             var new = old.state.withLock { $0 } == .unreadable ? ProgramVariables() : old
             do {
                 let (values, warnings) = try worker.readVariables(from: &files)
+                if let (host, port) = try worker.networkProbe(with: values.withLeaseExamples)?.localAddress,
+                    !addresses.insert("\(host):\(port)").inserted
+                {
+                    throw self.error(
+                        .probe,
+                        "has the same port for several copies, so one could answer for another: use a port such as 800${HOLDFAST_COPY}, or \"notify\""
+                    )
+                }
                 if let used = old.values, used != values { new = ProgramVariables(.read(values)) }
                 self.warnings += warnings.filter { !self.warnings.contains($0) }
                 self.searchPath = values["PATH"]
@@ -90,12 +123,15 @@ extension ProgramEntry {
         values: [String: String], warnings: [String]
     ) {
         let result = try self.expandVariables(from: &files)
-        // The lease of a program that it needs can cover it too.
-        let variables = result.values.merging(LeaseEnvironment.examples) { own, _ in own }
-        do { _ = try self.declaration.probe.url.map { try NetworkProbe($0, variables: variables) } } catch {
-            throw self.error(.probe, "\(error)")
-        }
+        _ = try self.networkProbe(with: result.values.withLeaseExamples)
         return result
+    }
+
+    /// Returns the probe if it is a URL.
+    func networkProbe(with values: [String: String]) throws(ConfigurationError) -> NetworkProbe? {
+        guard let url = self.declaration.probe.url else { return nil }
+        let variables: [String: String] = values.merging(Permits.current.environment) { $1 }
+        do { return try NetworkProbe(url, variables: variables) } catch { throw self.error(.probe, "\(error)") }
     }
 
     private func expandVariables(from files: inout [String: EnvFile]) throws -> (

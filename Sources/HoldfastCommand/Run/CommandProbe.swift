@@ -18,6 +18,12 @@ struct CommandProbe: Sendable {
     let startTime: Duration
     let allowsNewPrivileges: Bool
 
+    /// Returns a problem if another server would answer a URL. A socket that systemd passes on is meant to be open.
+    func problemBeforeStart(with environment: [String: String]) async -> String? {
+        guard NetworkProbe.isURL(self.script), getenv("LISTEN_FDS") == nil else { return nil }
+        return await (try? NetworkProbe(self.script, variables: environment))?.problemBeforeStart()
+    }
+
     /// Repeats the health check until the command must be stopped, and returns the reason. Throws only
     /// `CancellationError`.
     func watch(onReady: () -> Void) async throws -> String {

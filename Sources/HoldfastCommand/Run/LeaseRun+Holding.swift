@@ -30,6 +30,12 @@ extension LeaseRun {
         let record = try await claims.failureRecord(of: leases[0])
         let held = try await claims.hold(leases, areSlots: self.slots > 1, after: record?.penalty)
         let slot = 1 + (leases.firstIndex(of: held[0].lease) ?? 0)
+        if let problem = await self.commandProbe?.problemBeforeStart(with: Self.environment(held, slot: slot)) {
+            record?.serviceStarted(timeToFail: self.timeToFail)
+            await held.release()
+            await record?.serviceEnded(hasFailed: true)
+            throw LaunchError("the command was not started, because \(problem)")
+        }
         var status = RunStatus(state: .held, leases: held.map { RunStatus.Grant($0, slot: slot) })
         self.report(status)
 

@@ -89,6 +89,23 @@ package struct NetworkProbe: Sendable {
         throw Failure(description: "it redirects more than \(Self.mostRedirects) times")
     }
 
+    /// The host and the port, if the server is on a loopback address.
+    package var localAddress: (host: String, port: Int)? {
+        let address: SocketAddress? = try? SocketAddress(ipAddress: self.host, port: self.port)
+        let isLocal: Bool =
+            ["localhost", "::1", "::", "0.0.0.0"].contains(self.host.lowercased())
+            || address != nil && self.host.hasPrefix("127.")
+        return isLocal ? (self.host, self.port) : nil
+    }
+
+    /// Returns a problem if a local server already accepts connections. It would answer for a program that starts now.
+    package func problemBeforeStart() async -> String? {
+        guard self.localAddress != nil else { return nil }
+        do { _ = try await self.send(nil, within: .seconds(1), until: .now() + .seconds(1)) } catch { return nil }
+        return
+            "the port \(self.port) of its probe is already in use: stop the program that has it, or choose another port. A command as the probe avoids this check"
+    }
+
     /// Connects, and sends the request if there is one. Returns the `Location` of a redirect.
     private func send(_ request: HTTPRequestHead?, within limit: Duration, until deadline: NIODeadline) async throws
         -> String?

@@ -32,3 +32,27 @@ await 'grep "pair/2 stopped" log'
 started pair/1 1
 rm broken.2
 wait $!
+
+# Another project's server does not answer for a program, unless the stack itself probes that port twice.
+stack /other <<'END'
+web: {command: sleep 999, probe: 'http://localhost:8000/page'}
+seed: {command: touch seeded, job: true, needs: web}
+END
+holdfast-agent >log 2>&1 &
+await 'grep "web failed: the port 8000 of its probe is already in use" log'
+[ ! -e seeded ]
+echo "proxy: {command: sleep 999, probe: 'tcp://127.0.0.1:8000'}" >>holdfast.yaml
+holdfast-agent reload
+await '[ -e seeded ]'
+echo "web: {command: sleep 999, probe: 'tcp://127.0.0.1:8002', copies: 2}" >holdfast.yaml
+fails 78 holdfast-agent check 2>error
+grep 'same port for several copies' error
+
+cd /test
+cluster 1
+systemctl start holdfastd@1
+await holdfast account add app --role user --save app.json
+fails 1 holdfast lease run web --probe http://127.0.0.1:8000/page -- touch ran 2>error
+grep 'port 8000 of its probe is already in use' error
+[ ! -e ran ]
+holdfast lease check web | grep free
