@@ -156,7 +156,8 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
             ("changed", changed.filter { !unused.contains($0) }.map(\.dotted)),
             ("added", changes.added),
             ("removed", changes.removed),
-            ("restarted", changes.restarted)
+            ("restarted", changes.restarted),
+            ("replacing in turn", changes.postponed)
         )
         return ReloadResult(
             summary: summary.isEmpty ? "nothing that runs has changed" : summary.joined(separator: "; "),

@@ -13,6 +13,7 @@ extension EngineMachine {
         for id in leaving {
             self.nodes[id].isBeingRemoved = true
             self.pendingReplacements[id] = nil
+            self.postponed.remove(id)
         }
         let new = manifolds.filter { !self.keepAsReplacement($0) }
         // Find the manifolds whose start is delayed because they wait for one of the `leaving` manifolds. This method
@@ -99,6 +100,12 @@ extension EngineMachine {
         self.remove(id)
         guard let replacement else { return }
         self.add(replacement, isReplacement: true)
+        // The jobs that need a program run again after its last copy was replaced.
+        if self.postponed.remove(id) != nil,
+            !self.postponed.contains(where: { self.nodes[$0].name.parentPrefix == replacement.name.parentPrefix })
+        {
+            self.repeatJobs(needing: [id], or: [])
+        }
         // If the old manifold was parked on request, park the new one too, because the request applies to the name.
         guard wasParked else { return }
         self.parkReasons[id] = parkReason

@@ -9,6 +9,8 @@ public struct GraphChanges: Sendable {
     /// The nested prefixes whose new declarations are not valid, each with its error. The update has left their workers
     /// unchanged, and has logged a warning for each.
     public var rejected: [String: EngineError] = [:]
+    /// The workers that keep running with an older declaration; see `EngineMachine.postponed`.
+    package var postponed: [String] = []
 }
 
 extension EngineMachine {
@@ -62,8 +64,13 @@ extension EngineMachine {
             if let id, manifold.startsOnRequest != old?.startsOnRequest {
                 switched.append((id, manifold.startsOnRequest))
             }
-            if let id, let old, manifold.value.isCompatible(with: old.value) {
-                let isSame = manifold.settings == old.settings
+            let isCompatible: Bool = old.map { manifold.value.isCompatible(with: $0.value) } ?? false
+            let isSame: Bool = isCompatible && manifold.settings == old?.settings
+            if let id, !isSame, manifold.isCopy, old?.isCopy == true, self.nodes[id].isReady {
+                self.postponed.insert(id)
+                self.nodes[id].isBeingRemoved = true
+                self.redeclare(id, as: manifold)
+            } else if let id, let old, isCompatible {
                 if !isSame, !manifold.isManualJob { outdated.append(id) }
                 self.redeclare(id, as: isSame && keepsClosures ? manifold.withClosures(of: old) : manifold)
             } else {
@@ -83,6 +90,7 @@ extension EngineMachine {
         changes.added.sort()
         changes.removed = leaving.map { self.nodes[$0].name }.sorted()
         changes.restarted = restarted.map { self.nodes[$0].name }.sorted()
+        changes.postponed = self.postponed.filter { self.nodes[$0].isRunning }.map { self.nodes[$0].name }.sorted()
         return changes
     }
 
@@ -96,8 +104,8 @@ extension EngineMachine {
             }
     }
 
-    /// Sets the declaration for the next start, without stopping the worker. The new declaration must have the same
-    /// inputs and groups as the old declaration.
+    /// Sets the declaration for the next start, without stopping the worker. Unless the manifold is being removed, the
+    /// new declaration must have the same inputs and groups as the old one.
     private mutating func redeclare(_ id: ManifoldID, as manifold: SharedManifold) {
         if self.nodes[id].isBeingRemoved {
             self.pendingReplacements[id] = manifold

@@ -103,7 +103,8 @@ extension EngineMachine {
 
     private func ownTrouble(of id: ManifoldID, _ survey: WorkSurvey) -> WorkSurvey.Trouble {
         guard self.nodes[id].manifold != nil else { return survey.mayInstall ? .none : .waiting(until: .longestDelay) }
-        if self.nodes[id].isBeingRemoved || !survey.isHeld && self.mayWaitForPermit(id, survey) { return .none }
+        let isLeaving: Bool = self.nodes[id].isBeingRemoved && !self.nodes[id].isRunning
+        if isLeaving || !survey.isHeld && self.mayWaitForPermit(id, survey) { return .none }
         let hasFailed: Bool =
             self.attempt(id, now: self.now) > 1
             || !self.nodes[id].wasReady && self.nodes[id].failures.quickBounces > Self.immediateBounces

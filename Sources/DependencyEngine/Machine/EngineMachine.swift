@@ -36,6 +36,9 @@ package struct EngineMachine: Sendable {
     /// The indices in `groups` that new groups can use.
     var freeGroups: [Int] = []
     var pendingReplacements = PendingReplacements()
+    /// The copies that were ready when a reload changed them. Each gets its pending replacement when it next stops, so
+    /// that the caller can restart them in turn.
+    var postponed: Set<ManifoldID> = []
     package var state = EngineState.idle
     /// The stops that were decided since the last call of `orderStops()`.
     var newStops: [ManifoldID] = []

@@ -71,6 +71,10 @@ package struct WorkerSummary: Sendable {
     package let isParkedOnRequest: Bool
     package let waitsForAbandoned: Bool
     package let failsProbe: Bool
+    /// Whether the worker is ready as soon as it has started, so that nothing shows whether it works.
+    package let isReadyAtStart: Bool
+    /// Whether the worker gets a new declaration when it next stops.
+    package let isOutdated: Bool
     package let failuresInARow: Int
     /// Why the worker is stopping, or why it has stopped if this summary belongs to such an event.
     package var stopReason: StopReason?
@@ -97,6 +101,8 @@ extension EngineMachine {
             isParkedOnRequest: node.hold == .parkedOnRequest,
             waitsForAbandoned: node.waitsForAbandoned,
             failsProbe: self.failsProbe(id),
+            isReadyAtStart: node.readiness == .started,
+            isOutdated: node.isRunning && self.postponed.contains(id),
             failuresInARow: node.failures.inARow,
             stopReason: stopReason
         )

@@ -118,7 +118,7 @@ package struct AgentProcess: Sendable {
         Task(executorPreference: Engine.threads) {
             for await _ in reloads {
                 self.terminal.recordSignal()
-                _ = try? await requests.reload()
+                _ = try? await requests.reload(waits: false) { _ in }
             }
         }
         self.terminal.onHangUp {

@@ -4,7 +4,7 @@ import HoldfastWire
 
 /// Carries out the commands that start or stop workers, and waits for their outcomes.
 extension AgentRequests {
-    private var runner: EngineRunner { self.control.engine.runner }
+    var runner: EngineRunner { self.control.engine.runner }
 
     /// Restarts, stops or starts all these workers, or none if one name is wrong.
     func change(_ names: [String], with method: EngineMethod, waits: Bool, notify: @escaping Notify) async throws
@@ -34,7 +34,7 @@ extension AgentRequests {
             }
         }
         var isSaved: Bool = try await self.applyWithCopies(method, to: atOnce)
-        var rolling: [(program: String, copies: [String])] = []
+        var rolling: [String: [String]] = [:]
         for name in withCopies {
             // If the restart of an input has just stopped the copies, they start together.
             guard await self.runner.hasRunningCopy(name) else {
@@ -42,23 +42,15 @@ extension AgentRequests {
                 continue
             }
             let copies: [String] = await self.runner.copiesToChange(of: name).map(\.name)
-            let new: [String] = copies.filter { copy in !rolling.contains { $0.copies.contains(copy) } }
-            rolling.append((String(name.prefix { $0 != "/" }), new))
+            rolling[name] = copies
         }
         if request == .park, self.control.faults == nil {
             let agent: String = self.control.wording.nouns.engine
             notify("this lasts until the \(agent) restarts, because it was started without --state DIRECTORY")
         }
-        // The copies are replaced even if the command does not wait, or is interrupted.
-        let roll = Task(executorPreference: Engine.threads) { [rolling] in
-            let wereParked = Set(before.filter { $0.state == .parked }.map(\.name))
-            for (program, copies) in rolling {
-                let outcome = try await self.roll(copies, of: program, wereParked: wereParked) {
-                    if waits { notify($0) }
-                }
-                guard outcome.succeeded else { return outcome }
-            }
-            return ChangeOutcome(succeeded: true, text: "")
+        let wereParked: Set<String> = Set(before.filter { $0.state == .parked }.map(\.name))
+        let roll: Task<ChangeOutcome, any Error> = self.roll(rolling, wereParked: wereParked) {
+            if waits { notify($0) }
         }
         guard isSaved else { throw EngineControl.Failure.notSaved }
         guard waits else { return ChangeOutcome(succeeded: true, text: "") }
@@ -86,33 +78,7 @@ extension AgentRequests {
         return try await self.apply(.resume, to: parked) && isSaved
     }
 
-    /// Restarts one copy after the other, and stops at the first one that does not become ready.
-    private func roll(_ copies: [String], of program: String, wereParked: Set<String>, notify: @escaping Notify)
-        async throws -> ChangeOutcome
-    {
-        let queue = self.rollingRestarts.withLock { queues in
-            let queue = queues[program] ?? SerialQueue()
-            queues[program] = queue
-            return queue
-        }
-        return try await queue.run {
-            for (index, copy) in copies.enumerated() {
-                // Do not undo a stop that an operator has requested meanwhile.
-                guard let state = await self.runner.summary(of: copy)?.state,
-                    state != .parked || wereParked.contains(copy)
-                else { continue }
-                guard try await self.apply(.bounce, to: [copy]) else { throw EngineControl.Failure.notSaved }
-                var outcome = try await self.outcome(of: [copy], since: [], mustStop: false, notify: notify)
-                guard !outcome.succeeded else { continue }
-                let rest = Array(copies.dropFirst(index + 1))
-                if !rest.isEmpty { outcome.text += "\nnot restarted because of this: \(rest.abbreviated())" }
-                return outcome
-            }
-            return ChangeOutcome(succeeded: true, text: "")
-        }
-    }
-
-    func reload(waits: Bool, notify: Notify) async throws -> ChangeOutcome {
+    func reload(waits: Bool, notify: @escaping Notify) async throws -> ChangeOutcome {
         let before = Dictionary(
             uniqueKeysWithValues: await self.control.engine.report().manifolds.map { ($0.name, $0) }
         )
@@ -124,9 +90,13 @@ extension AgentRequests {
             notify("warning: \(warning)")
         }
         let failures: [String] = result.failures + (self.control.plugins?.unappliedChanges ?? [])
-        let affected = waits ? await self.runner.changed(since: before) : []
-        let watched = await self.runner.withDependents(affected).compactMap { before[$0] }
-        let outcome = try await self.outcome(of: affected, since: watched, mustStop: false, notify: notify)
+        let roll: Task<ChangeOutcome, any Error> = await self.rollOutdatedCopies { if waits { notify($0) } }
+        var outcome: ChangeOutcome = waits ? try await roll.value : ChangeOutcome(succeeded: true, text: "")
+        if waits, outcome.succeeded {
+            let affected = await self.runner.changed(since: before)
+            let watched = await self.runner.withDependents(affected).compactMap { before[$0] }
+            outcome = try await self.outcome(of: affected, since: watched, mustStop: false, notify: notify)
+        }
         let lines: [String] = ([result.summary, outcome.text] + failures).filter { !$0.isEmpty }
         return ChangeOutcome(
             succeeded: outcome.succeeded && failures.isEmpty,
@@ -137,7 +107,7 @@ extension AgentRequests {
     /// Waits until it is known for each of these workers whether the change has succeeded.
     ///
     /// - Parameter before: the workers that the change can stop, as they were before it.
-    private func outcome(of workers: [String], since before: [ManifoldReport], mustStop: Bool, notify: Notify)
+    func outcome(of workers: [String], since before: [ManifoldReport], mustStop: Bool, notify: Notify)
         async throws -> ChangeOutcome
     {
         var (outcomes, stopped) = ([String: ChangeOutcome](), [String: ManifoldReport]())
@@ -179,7 +149,7 @@ extension EngineRunner {
     fileprivate func reports(of names: [String]) -> [ManifoldReport] { names.compactMap(self.report(of:)) }
 
     /// The copies of a program. The steady ones come last, so that a restart never begins with the only one that serves.
-    fileprivate func copiesToChange(of name: String) -> [ManifoldReport] {
+    func copiesToChange(of name: String) -> [ManifoldReport] {
         let copies = self.reports(of: self.copies(of: name))
         let steady: Set<String> = Set(copies.map(\.name).filter(self.isSteady))
         return copies.filter { !steady.contains($0.name) } + copies.filter { steady.contains($0.name) }

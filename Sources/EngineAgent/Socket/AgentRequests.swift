@@ -15,7 +15,7 @@ struct AgentRequests: Sendable {
     /// How long a command waits before it says what it waits for.
     static let patience = Duration.seconds(3)
 
-    private let reporter: SystemdReporter
+    let reporter: SystemdReporter
     private let sink: LogSink
     private let reloads = SerialQueue()
     /// A queue for each program, because two rolling restarts at once could stop all its copies.

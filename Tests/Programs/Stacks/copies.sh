@@ -66,3 +66,27 @@ for change in 's/, copies: 2//' '/^web/s/}/, copies: 2}/'; do
     holdfast-agent start web | grep ' is ready'
     holdfast-agent stop web
 done
+
+# Without a probe, a copy that fails after two seconds keeps a reload from replacing the others.
+stack /queue <<'END'
+queue: {command: 'echo $RELEASE >>starts; [ $RELEASE = broken ] && sleep 2 || sleep 999', env-file: .env, copies: 8}
+END
+echo RELEASE=old >.env
+holdfast-agent >log 2>&1 &
+agent=$!
+await '[ $(grep -c old starts) = 8 ] && holdfast-agent status'
+echo RELEASE=broken >.env
+sed -i 's/sleep 2 /{ sleep 2; exit 1; } /' holdfast.yaml
+for _ in 1 2; do
+    fails 1 holdfast-agent reload 2>error
+    grep 'not restarted.*queue/2' error
+    [ $(grep -c 'queue/. stopped' log) = 1 ]
+done
+# A signal replaces them too, at most a quarter at a time.
+echo RELEASE=new >.env
+kill -HUP $agent
+await 'grep new starts'
+holdfast-agent reload
+[ $(grep -c new starts) = 8 ]
+grep -oE 'queue/[2-8] (stopped|is ready)' log | awk '/stopped/ { if (++down > most) most = down } /ready/ && down { down-- } END { exit most > 2 }'
+holdfast-agent reload | grep -x 'nothing that runs has changed'

@@ -56,6 +56,32 @@ import Testing
         #expect(rig.take().filter { $0.hasPrefix("stop") }.sorted() == ["stop web/1", "stop web/2"])
     }
 
+    @Test("a reload leaves ready copies running, and their jobs run again after the last one was replaced")
+    func reload() throws {
+        var rig = try MachineRig([])
+        func reload(needing inputs: [String]) throws -> GraphChanges {
+            let copies = [1, 2].map { self.copy($0).with(\.edges, declare("x", needs: inputs).edges) }
+            let graph = Graph(copies + [declare("db"), self.user("proxy"), self.user("seed", isJob: true)])
+            let changes = rig.machine.apply(try rig.machine.plan(reloading: graph), now: rig.now)
+            rig.advance(.zero)
+            return changes
+        }
+        _ = try reload(needing: [])
+        rig.started("db", "web/1", "web/2", "proxy", "seed")
+        rig.signalReady("seed")
+        _ = rig.take()
+        #expect(try reload(needing: ["db"]).postponed == ["web/1", "web/2"])
+        #expect(rig.take() == [])
+        for (copy, rest) in [("web/1", ["web/2"]), ("web/2", [])] {
+            #expect(rig.state("seed") == .ready)
+            rig.send(.request(.bounce, [rig.id(copy)]))
+            rig.ended(copy)
+            rig.started(copy)
+            #expect(try reload(needing: ["db"]).postponed == rest && rig.node(copy).inputs.count == 1)
+        }
+        #expect(rig.state("seed") == .stopping && rig.node("proxy").generation == 1)
+    }
+
     @Test("adding and removing copies restarts nothing, and repeats no job")
     func scaling() throws {
         var rig = try self.running(self.user("proxy"), self.user("seed", isJob: true))

@@ -1,0 +1,116 @@
+import DependencyEngine
+import HoldfastUtilities
+import HoldfastWire
+import Logging
+
+/// Replaces the copies of programs in turn, for a restart and for a reload.
+extension AgentRequests {
+    /// How long the first new copy must run if it has neither a probe nor `notify`.
+    private static let trialTime: Duration = .seconds(10)
+
+    /// Restarts the copies that a reload has left running with an older declaration.
+    func rollOutdatedCopies(notify: @escaping Notify) async -> Task<ChangeOutcome, any Error> {
+        var rolling: [String: [String]] = [:]
+        for entry in self.control.plugins?.programs ?? [] where entry.declaration.copies != nil {
+            guard await !self.runner.outdatedCopies(of: entry.name).isEmpty else { continue }
+            rolling[entry.name] = []
+        }
+        return self.roll(rolling, isReload: true, notify: notify)
+    }
+
+    /// Begins to restart the copies of each program. This goes on even if the command does not wait, or is interrupted.
+    ///
+    /// - Parameters:
+    ///   - programs: the copies of each program, in the order of their restarts. A reload selects them itself.
+    ///   - wereParked: the copies that the restart starts although they are stopped.
+    func roll(
+        _ programs: [String: [String]],
+        isReload: Bool = false,
+        wereParked: Set<String> = [],
+        notify: @escaping Notify
+    ) -> Task<ChangeOutcome, any Error> {
+        let rolls: [Task<ChangeOutcome, any Error>] = programs.sorted { $0.key < $1.key }.map { program, copies in
+            let queue: SerialQueue = self.rollingRestarts.withLock { queues in
+                let queue: SerialQueue = queues[program] ?? SerialQueue()
+                queues[program] = queue
+                return queue
+            }
+            return Task(executorPreference: Engine.threads) {
+                try await queue.run {
+                    isReload
+                        ? try await self.replaceOutdated(of: program, notify: notify)
+                        : try await self.restart(copies, of: program, wereParked: wereParked, notify: notify)
+                }
+            }
+        }
+        return Task(executorPreference: Engine.threads) {
+            var failures: [String] = []
+            for roll in rolls where try await !roll.value.succeeded { failures.append(try await roll.value.text) }
+            return ChangeOutcome(succeeded: failures.isEmpty, text: failures.joined(separator: "\n"))
+        }
+    }
+
+    /// The copies that already have the new declaration must work before another one stops.
+    private func replaceOutdated(of program: String, notify: Notify) async throws -> ChangeOutcome {
+        let outdated: [String] = await self.runner.outdatedCopies(of: program)
+        let current: [ManifoldReport] = await self.runner.copiesToChange(of: program).filter {
+            $0.state != .parked && !outdated.contains($0.name)
+        }
+        guard !outdated.isEmpty else { return ChangeOutcome(succeeded: true, text: "") }
+        _ = try await self.apply(.bounce, to: current.filter { $0.state == .backingOff }.map(\.name))
+        let outcome: ChangeOutcome = try await self.check(current.map(\.name), before: outdated, isFirst: true, notify)
+        guard outcome.succeeded else { return outcome }
+        return try await self.restart(outdated, of: program, wereParked: [], notify: notify)
+    }
+
+    /// Restarts the first copy alone, and then up to a quarter at a time. Ends if one does not become ready.
+    private func restart(_ copies: [String], of program: String, wereParked: Set<String>, notify: Notify)
+        async throws -> ChangeOutcome
+    {
+        let quarter: Int = max(1, await self.runner.copies(of: program).count / 4)
+        var (rest, isFirst): (ArraySlice<String>, Bool) = (copies[...], true)
+        while !rest.isEmpty {
+            var batch: [String] = []
+            while batch.count < (isFirst ? 1 : quarter), let copy = rest.popFirst() {
+                // Do not undo a stop that an operator has requested meanwhile.
+                guard let state = await self.runner.summary(of: copy)?.state else { continue }
+                if state != .parked || wereParked.contains(copy) { batch.append(copy) }
+            }
+            guard try await self.apply(.bounce, to: batch) else { throw EngineControl.Failure.notSaved }
+            let outcome: ChangeOutcome = try await self.check(batch, before: Array(rest), isFirst: isFirst, notify)
+            guard outcome.succeeded else { return outcome }
+            isFirst = false
+        }
+        return ChangeOutcome(succeeded: true, text: "")
+    }
+
+    /// Waits until it is known whether these copies work, so that the `rest` may follow.
+    private func check(_ copies: [String], before rest: [String], isFirst: Bool, _ notify: Notify) async throws
+        -> ChangeOutcome
+    {
+        var outcome: ChangeOutcome = try await self.outcome(of: copies, since: [], mustStop: false, notify: notify)
+        guard !rest.isEmpty else { return outcome }
+        if isFirst, outcome.succeeded, let copy = copies.first,
+            await self.runner.summary(of: copy)?.isReadyAtStart == true,
+            let time = await self.runner.report(of: copy)?.readyForMilliseconds, .milliseconds(time) < Self.trialTime
+        {
+            notify("\(copy) has no probe, so it must run for ten seconds before the other copies follow")
+            let end: Uptime = .sinceBoot() + Self.trialTime - .milliseconds(time)
+            while outcome.succeeded, .sinceBoot() < end {
+                try await EngineClock.real.sleep(for: .milliseconds(50))
+                outcome = try await self.outcome(of: copies, since: [], mustStop: false, notify: notify)
+            }
+        }
+        guard !outcome.succeeded else { return outcome }
+        let remark: String = "not restarted because of this: \(rest.abbreviated())"
+        self.reporter.logger.warning("a copy has failed; \(remark)")
+        outcome.text += "\n\(remark)"
+        return outcome
+    }
+}
+
+extension EngineRunner {
+    fileprivate func outdatedCopies(of program: String) -> [String] {
+        self.copiesToChange(of: program).map(\.name).filter { self.summary(of: $0)?.isOutdated == true }
+    }
+}
