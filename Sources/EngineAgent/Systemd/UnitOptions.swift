@@ -95,7 +95,7 @@ package struct UnitOptions: ParsableArguments {
             heading: ["Description=\(isOneOfSeveral ? "%N, run by " : "")\(agent)"],
             runCommand: try Self.commandLine([program, "run"] + config + listen + shutdown.arguments)
                 + (takesOptions ? " $HOLDFAST_OPTIONS" : ""),
-            reloadCommand: try Self.commandLine([program, "reload", "--no-wait"])
+            reloadCommand: try Self.commandLine([program, "reload"])
                 + " --socket %t/\(name)/engine.socket",
             settings: settings,
             sandbox: self.sandbox
