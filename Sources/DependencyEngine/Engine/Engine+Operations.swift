@@ -122,6 +122,14 @@ extension EngineRunner {
         return Set(users.keys.map { nodes[$0].name })
     }
 
+    /// Keeps the manual jobs among these workers from running later, unless they have begun. Returns their names.
+    @discardableResult
+    package func withdrawRequests(for names: [String]) -> [String] {
+        let ids: [ManifoldID] = self.machine.pendingJobs(among: names.compactMap { self.machine.ids[$0] })
+        if !ids.isEmpty { self.process(.withdraw(ids)) }
+        return ids.map { self.machine.nodes[$0].name }
+    }
+
     /// Classifies an error. This does not run on the engine's actor, because `classify` is the user's code and may
     /// block.
     @concurrent private static func classify(

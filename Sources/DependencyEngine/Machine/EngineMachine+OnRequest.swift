@@ -11,6 +11,19 @@ extension EngineMachine {
         self.park(id)
     }
 
+    /// The manual jobs that are requested but have not begun, among these manifolds and those that they wait for.
+    func pendingJobs(among ids: [ManifoldID]) -> [ManifoldID] {
+        var (found, work): (Set<ManifoldID>, [ManifoldID]) = ([], ids)
+        while let id = work.popLast() {
+            let node: MachineNode = self.nodes[id]
+            guard node.isManualJob, node.hold != .parkedOnRequest, !node.isRunning || node.isStandby,
+                found.insert(id).inserted
+            else { continue }
+            work += node.inputs.filter(self.isMissing).map(\.provider)
+        }
+        return found.sorted()
+    }
+
     /// Resumes a manifold at an operator's request. Also resumes the manifolds that it requires, directly or
     /// indirectly, if they start only on request.
     mutating func resumeWithInputs(_ id: ManifoldID) {

@@ -28,6 +28,7 @@ extension EngineMachine {
         case .shutdown(.graceful): self.shutDown(.graceful, because: "a shutdown was requested")
         case .shutdown(.cancelled): self.shutDown(.cancelled, because: "the task that runs it was cancelled")
         case .request(let request, let ids): for id in ids { self.transition(id, on: .request(request)) }
+        case .withdraw(let ids): for id in ids { self.waitForRequest(id) }
         case .bouncePrefix(let prefix): for id in self.scopes.manifolds(under: prefix) { self.bounce(id) }
         case .parkPrefix(let prefix): self.park(prefix: prefix)
         case .resumePrefix(let prefix): self.resume(prefix: prefix)

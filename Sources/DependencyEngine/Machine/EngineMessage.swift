@@ -8,6 +8,8 @@ package enum EngineMessage: Sendable {
     case timer(Duration)
     case shutdown(ShutdownKind)
     case request(OperatorRequest, [ManifoldID])
+    /// Takes back the requests for manual jobs that have not begun.
+    case withdraw([ManifoldID])
     case bouncePrefix(String)
     case parkPrefix(String)
     case resumePrefix(String)

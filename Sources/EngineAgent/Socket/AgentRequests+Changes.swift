@@ -52,18 +52,47 @@ extension AgentRequests {
         let roll: Task<ChangeOutcome, any Error> = self.roll(rolling, wereParked: wereParked) {
             if waits { notify($0) }
         }
-        guard isSaved else { throw EngineControl.Failure.notSaved }
-        guard waits else { return ChangeOutcome(succeeded: true, text: "") }
-        let rolled = try await roll.value
-        guard rolled.succeeded else { return rolled }
-        let restarted = request == .bounce ? await self.runner.stopped(among: before.filter { $0.state == .ready }) : []
-        let dependents = Set(restarted.map(\.name)).subtracting(workers).sorted()
-        return try await self.outcome(
-            of: workers + dependents,
-            since: before,
-            mustStop: request == .park,
-            notify: notify
-        )
+        guard waits, isSaved else {
+            let jobs: [String] = await self.runner.manualJobs(among: workers)
+            Task(executorPreference: Engine.threads) {
+                try await self.withdrawing(jobs) {
+                    try await self.outcome(of: jobs, since: [], mustStop: false) { _ in }
+                }
+            }
+            guard isSaved else { throw EngineControl.Failure.notSaved }
+            return ChangeOutcome(succeeded: true, text: "")
+        }
+        return try await self.withdrawing(workers) {
+            let rolled = try await roll.value
+            guard rolled.succeeded else { return rolled }
+            let restarted =
+                request == .bounce ? await self.runner.stopped(among: before.filter { $0.state == .ready }) : []
+            let dependents = Set(restarted.map(\.name)).subtracting(workers).sorted()
+            return try await self.outcome(
+                of: workers + dependents,
+                since: before,
+                mustStop: request == .park,
+                notify: notify
+            )
+        }
+    }
+
+    /// Waits for an outcome, and then withdraws the requests for jobs that have not begun, also after an interruption.
+    /// Otherwise, such a job would run at some later takeover or repair.
+    private func withdrawing(_ workers: [String], after wait: () async throws -> ChangeOutcome) async throws
+        -> ChangeOutcome
+    {
+        var outcome: ChangeOutcome
+        do { outcome = try await wait() } catch {
+            await self.runner.withdrawRequests(for: workers)
+            throw error
+        }
+        let jobs: [String] = await self.runner.withdrawRequests(for: workers)
+        guard !jobs.isEmpty else { return outcome }
+        // A job that waits counts as a success only if another host has its lease.
+        (outcome.standby, outcome.succeeded) = (outcome.succeeded ? true : nil, false)
+        outcome.text += "\n\(jobs.abbreviated()) will not run on this host until you ask again"
+        return outcome
     }
 
     /// Applies a request to all these workers in one step. Returns false if it applies, but could not be saved.
@@ -147,6 +176,10 @@ extension AgentRequests {
 
 extension EngineRunner {
     fileprivate func reports(of names: [String]) -> [ManifoldReport] { names.compactMap(self.report(of:)) }
+
+    fileprivate func manualJobs(among names: [String]) -> [String] {
+        names.filter { self.summary(of: $0)?.isManualJob == true }
+    }
 
     /// The copies of a program. The steady ones come last, so that a restart never begins with the only one that serves.
     func copiesToChange(of name: String) -> [ManifoldReport] {

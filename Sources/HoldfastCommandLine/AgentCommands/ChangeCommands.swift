@@ -18,7 +18,8 @@ package struct OutcomeOptions<Address: EngineAddress>: ParsableArguments {
         let outcome: ChangeOutcome = try json.decoded()
         guard outcome.succeeded else {
             try self.engine.output.printFailure(json: json.description, text: outcome.text)
-            throw ExitCode.failure
+            // 3 is also the status of a lease command that finds another holder.
+            throw outcome.standby == true ? ExitCode(3) : ExitCode.failure
         }
         if !isQuiet { try self.engine.output.print(json: json.description, text: outcome.text) }
     }

@@ -23,6 +23,8 @@ package struct ChangeOutcome: Codable, Sendable {
     package var succeeded: Bool
     /// A line for each worker.
     package var text: String
+    /// True if the change has failed only because another host holds a lease. Otherwise nil.
+    package var standby: Bool?
 
     package init(succeeded: Bool, text: String) { (self.succeeded, self.text) = (succeeded, text) }
 }

@@ -35,7 +35,7 @@ struct StackOutcomeTests {
 struct StackStopTests {
     @Test(
         "a stack stops in order, and obeys its leases",
-        arguments: ["stops", "interrupted-job", "leases", "one-address-family"]
+        arguments: ["stops", "interrupted-job", "leases", "requests", "one-address-family"]
     )
     func script(name: String) async throws { try await runScript(name) }
 }
