@@ -1,6 +1,7 @@
 import CoreMetrics
 import DependencyEngine
 import EngineAgent
+import Glibc
 import HoldfastLeadership
 import HoldfastUtilities
 import Logging
@@ -31,6 +32,7 @@ struct Stack: FileSetRules {
     {
         var source = source
         source.rules = self
+        source.protectsFile = StackOptions.isService && geteuid() == 0
         var configured = try await ConfiguredEngine(
             self.engine,
             settings: settings,

@@ -107,7 +107,9 @@ package struct ExternalWorkers: Sendable {
     }
 
     /// Whether to reject program files that other users can change. For `.so` files, this check always applies.
-    private var isProtected: Bool { self.source.file == nil && (self.protectsDeclarations || geteuid() == 0) }
+    private var isProtected: Bool {
+        self.source.file == nil ? self.protectsDeclarations || geteuid() == 0 : self.source.protectsFile
+    }
 
     private func isSharedObject(_ name: String) -> Bool { self.loader != nil && name.hasSuffix(".so") }
 

@@ -4,9 +4,10 @@ package import DependencyEngine
 package struct PluginSource: Sendable {
     /// An absolute path. Its symbolic links are followed again at each reload.
     package let directory: String
-    /// The name of the only file, if the agent does not read the whole directory. As with a Makefile, the agent does
-    /// not check who can change this file.
+    /// The name of the only file, if the agent does not read the whole directory.
     package let file: String?
+    /// Whether to reject `file` if other users can change it. Otherwise, it is trusted like a Makefile.
+    package var protectsFile: Bool = false
     /// Other files that the user may have meant instead of `file`.
     package var ignored: [String] = []
     /// Set if the files are a stack. One invalid file then rejects all of them.

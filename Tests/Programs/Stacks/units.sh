@@ -32,3 +32,12 @@ ada() { XDG_RUNTIME_DIR=/run/ada setpriv --reuid ada "$@"; }
 ada systemctl --user start project
 await ada holdfast-agent status own
 await 'holdfast-agent logs own | grep "project(user 4321).*in a project"'
+
+# A unit that runs as root refuses a file that another user can write.
+stack /rooted <<<'web: sleep 999'
+holdfast-agent unit --user root --no-sandbox >/etc/systemd/system/rooted.service
+systemctl start rooted
+chown nobody holdfast.yaml
+fails 1 systemctl reload rooted
+fails 1 systemctl restart rooted
+await 'journalctl -q -u rooted | grep "holdfast.yaml belongs to user"'
