@@ -1,5 +1,6 @@
 package import DependencyEngine
 import HoldfastUtilities
+import ProcessWorkers
 
 /// The programs of all files. Checks the rules that involve several of them, and creates their manifolds.
 package struct ProgramSet {
@@ -111,6 +112,11 @@ package struct ProgramSet {
     }
 
     private func check(_ entry: ProgramEntry) throws(ConfigurationError) {
+        guard entry.name != Resource<any ProgramLeases>.programLeases.name else {
+            throw ConfigurationError(
+                "\(entry.site()): \(entry.name): the agent itself uses this name: choose another one"
+            )
+        }
         let program = entry.declaration
         let isInCycle = self.coveringHolders[entry.name] == nil && self.inputs(of: [entry.name]).contains(entry.name)
         for (index, name) in (program.needs + program.after).enumerated() {

@@ -53,3 +53,7 @@ systemctl start holdfast-agent
 grep -x secret /test/key
 holdfast-agent unit --user 'a%n' | grep -x 'User=a%%n'
 for user in '' $'a\nExecStartPre=/bin/false' 'a\'; do fails 1 holdfast-agent unit --user "$user"; done
+
+stack /reserved <<<'program-leases: sleep 999'
+fails 78 holdfast-agent check 2>error
+grep 'holdfast.yaml:1: program-leases: the agent itself uses this name' error
