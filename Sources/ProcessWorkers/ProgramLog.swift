@@ -151,7 +151,7 @@ struct ProgramLog: Sendable {
             guard let line = ProgramLine(bytes, from: source) else { return }
             self.state.withLock {
                 $0.limiter.add(line)
-                $0.lastLine = line.text
+                if line.bytes.contains(where: { $0 > UInt8(ascii: " ") }) { $0.lastLine = line.text }
             }
             if self.flush() { backlogs.continuation.yield() }
             await self.waitForReader(of: source.stream)
