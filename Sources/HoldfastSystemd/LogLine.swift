@@ -24,12 +24,16 @@ public struct LogLine: Sendable {
     /// command `logs` finds the entry by the field `AGENT`.
     func journalFields(of output: ProgramLine, agent: String) -> [[UInt8]] {
         let worker = self.metadata["manifold"] ?? agent
-        let fields = [
-            "PRIORITY=\(output.priority ?? self.level.syslogPriority)", "SYSLOG_IDENTIFIER=\(worker)",
-            "SYSLOG_PID=\(output.source.process)",
-            "SYSLOG_FACILITY=3", "AGENT=\(agent)", "WORKER=\(worker)",
-            "GENERATION=\(self.metadata["generation"] ?? "")",
-        ]
+        // A copy such as `web/2` is also found by the name of its program.
+        let program: Substring = worker.prefix { $0 != "/" }
+        let isCopy: Bool = Int(worker[program.endIndex...].dropFirst()) != nil
+        let fields =
+            (isCopy ? ["SYSLOG_IDENTIFIER=\(program)"] : []) + [
+                "PRIORITY=\(output.priority ?? self.level.syslogPriority)", "SYSLOG_IDENTIFIER=\(worker)",
+                "SYSLOG_PID=\(output.source.process)",
+                "SYSLOG_FACILITY=3", "AGENT=\(agent)", "WORKER=\(worker)",
+                "GENERATION=\(self.metadata["generation"] ?? "")",
+            ]
         return [Array("MESSAGE=".utf8) + KnownSecrets.hide(inBytes: output.bytes)] + fields.map { Array($0.utf8) }
     }
 
