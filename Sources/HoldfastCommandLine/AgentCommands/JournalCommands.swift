@@ -75,9 +75,10 @@ package struct LogsCommand<Unit: JournalUnit>: AsyncParsableCommand {
             includingOutput: true,
             mayBeEmpty: recent?.unfinished?.isEmpty == false
         ) { entry in
+            // A copy has two identifiers, such as `web` and `web/2`.
             let program =
                 Unit.identifiers(in: entry.unit).contains(entry["SYSLOG_IDENTIFIER"] ?? "") || entry.isFromSystemd
-                ? nil : entry["SYSLOG_IDENTIFIER"]
+                ? nil : entry.fields["SYSLOG_IDENTIFIER"]?.max()
             return [entry.level, program, entry.message].compactMap(\.self).joined(separator: ": ")
         }
         if !self.journal.follow { try await self.print(recent) }
@@ -186,11 +187,19 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
         // A name may be a prefix of names such as `NAME/a`, but the journal can match only whole values. In that case,
         // read the entries of all workers, and filter them here. A name without entries may still become a prefix.
         var (mayHaveLines, mustFilter) = (workers.isEmpty, false)
+        var withoutLines: [String] = []
         for worker in workers {
             let isPrefix = try await JournalQuery.hasValue(of: "WORKER", beginningWith: "\(worker)/")
             let isKnown = try await !JournalQuery(matching: alternatives(for: [worker])).last(1).isEmpty
+            if !isPrefix, !isKnown { withoutLines.append(worker) }
             mayHaveLines = mayHaveLines || isPrefix || isKnown
             mustFilter = mustFilter || isPrefix || !isKnown && self.follow
+        }
+        let hasWrongNames: Bool = mayHaveLines && !withoutLines.isEmpty
+        if hasWrongNames {
+            Terminal.printError(
+                "the journal has no lines of \(withoutLines.abbreviated()): check the names, for example with the command '\(Unit.listCommand)'"
+            )
         }
         var matches = alternatives(for: mustFilter ? [] : workers)
         let isSelected = { @Sendable (entry: JournalEntry) in
@@ -222,6 +231,7 @@ struct JournalOptions<Unit: JournalUnit>: ParsableArguments, Sendable {
             if entry.isFromSystemd, !entry.unit.hasPrefix(unit ?? Unit.program) { return nil }
             return isSelected(entry) ? text(entry) : nil
         }
+        if hasWrongNames { throw ExitCode.failure }
     }
 
     private func printEntries(matching matches: [[String: String]], text: @escaping @Sendable (JournalEntry) -> String?)

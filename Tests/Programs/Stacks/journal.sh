@@ -29,3 +29,16 @@ unshare --fork --pid --mount-proc holdfast-agent >log &
 await "grep -x '{.a.: 1}' log"
 pkill --parent $!
 wait $!
+
+# Copies are found by their program's name, a wrong name is reported, and an empty line is no last output.
+systemctl start holdfast-agent
+program pair 'echo "copy $HOLDFAST_COPY"; exec sleep 999' 'copies: 2'
+program blank 'echo reason; echo; exit 1' 'job: true'
+fails 1 holdfast-agent reload 2>error
+grep 'its last output: reason' error
+await '[ $(journalctl -q -t pair | wc -l) = 2 ]'
+journalctl -q -t pair/2 | grep 'copy 2'
+holdfast-agent logs pair | grep 'pair/2: copy 2'
+fails 1 holdfast-agent logs pair typo >output 2>error
+grep 'copy 1' output
+grep 'no lines of typo' error
