@@ -9,16 +9,25 @@ postgres:
   notify: true
   stop-signal: SIGINT
 migration:
-  command: psql -c 'CREATE TABLE IF NOT EXISTS orders (shipped boolean DEFAULT false)'
+  command: psql -v ON_ERROR_STOP=1 -f migration.sql
   env-file: .env
   needs: [postgres]
   job: true
+# With `after`, the servers keep running during a migration. Only they read web.env, so a new password restarts nothing else.
 web:
-  command: gunicorn --bind 127.0.0.1:$PORT web:application
-  env-file: .env
-  needs: [postgres, migration]
-  probe: http://127.0.0.1:${PORT}
+  command: gunicorn --bind 127.0.0.1:$WEB_PORTS$HOLDFAST_COPY web:application
+  env-file: [.env, web.env]
+  needs: [postgres]
+  after: [migration]
+  copies: 2
+  probe: http://127.0.0.1:${WEB_PORTS}${HOLDFAST_COPY}
   watchdog: 15s
+proxy:
+  command: /usr/sbin/haproxy -db -f haproxy.cfg
+  env-file: .env
+  after: [web]
+  probe: tcp://127.0.0.1:${PORT}
+  stop-signal: SIGUSR1
 # This program connects each time, so it can keep running while PostgreSQL restarts.
 queue:
   command: while sleep 1; do psql -qAtc "UPDATE orders SET shipped = true WHERE NOT shipped RETURNING 'copy $HOLDFAST_COPY has shipped an order'"; done
@@ -28,6 +37,6 @@ queue:
 tests:
   command: curl -fsS --noproxy '*' 127.0.0.1:$PORT | grep shipped
   env-file: .env
-  needs: [web]
+  needs: [proxy]
   manual: true
   ends-stack: true

@@ -1,7 +1,7 @@
 # Runs before each of the other scripts, as root next to a real systemd. `Container` defines further functions.
 dpkg -i holdfast-agent.deb
 # Without a stack in the current folder, commands reach the service.
-mkdir example; mv holdfast.yaml web.py .env example
+mkdir example; mv holdfast.yaml web.py .env web.env haproxy.cfg migration.sql example
 # Declares the program $1 with the script $2, and the further keys $3.
 program() {
     echo "$2" >/etc/holdfast-agent/$1.sh

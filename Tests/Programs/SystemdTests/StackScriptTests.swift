@@ -9,13 +9,18 @@ import Testing
 private func runScript(_ name: String) async throws {
     try await Container.run(
         ["prepare", name].map { try Project.text("Tests/Programs/Stacks/\($0).sh") }.joined(),
-        files: ["Examples/Stack/holdfast.yaml", "Examples/Stack/web.py", "Examples/Stack/.env"]
+        files: ["holdfast.yaml", "web.py", ".env", "web.env", "haproxy.cfg", "migration.sql"].map {
+            "Examples/Stack/\($0)"
+        }
     )
 }
 
 @Suite(.slow, .serialized, .enabled("needs root and namespaces") { await canCreateNamespaces() })
 struct StackFileTests {
-    @Test("a stack reads its files", arguments: ["example", "files", "keys", "variables", "old-files", "upgrade"])
+    @Test(
+        "a stack reads its files",
+        arguments: ["example", "files", "keys", "deploy", "variables", "old-files", "upgrade"]
+    )
     func script(name: String) async throws { try await runScript(name) }
 }
 
