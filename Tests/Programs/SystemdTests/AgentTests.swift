@@ -268,7 +268,7 @@ import Testing
             systemctl reload shop
             await 'shop engine plugins | grep "^Queue/za  *linked  *ready"'
             await '! shop engine report | grep Queue/us'
-            shop engine report | grep 'Queue/eu/consumer  *ready  *1 '
+            [ $(journalctl -q WORKER=Queue/eu/consumer | grep -c 'has 11 letters') = 1 ]
             with '"Queue/za": {"password": "swordfish", "traps": true}'
             systemctl reload shop || true
             await 'shop engine plugins | grep "^Queue/za  *linked  *quarantined"'
