@@ -273,6 +273,7 @@ package struct ProgramDeclaration: AgentSettings {
             if let address = self.address, let device = self.device { program.floatingAddress = (address, device) }
             guard let lease = self.lease else { return program }
             guard let cluster = leases.first else { throw ConfigurationError(Self.missingCluster) }
+            try entry.prepareStandby()
             return try cluster.program(program, holding: lease, on: self.terms)
         } ready: { _, _, _, _ in
             try await self.runProbe(of: entry)

@@ -18,6 +18,8 @@ final class ProgramVariables: Equatable, Sendable {
     }
 
     let state: Locked<State>
+    /// The declaration with which a standby waits for its lease. Nil once its process has started.
+    let ofStandby: Locked<ProgramDeclaration?> = .init(nil)
 
     init(_ state: State = .unread) { self.state = Locked(state) }
 
@@ -50,10 +52,17 @@ extension ProgramEntry {
         return values
     }
 
+    /// Checks and records the variables of a program that begins to wait for its lease.
+    func prepareStandby() throws {
+        _ = try self.variablesForStart()
+        self.variables[self.workerName]?.ofStandby.withLock { $0 = self.declaration }
+    }
+
     /// Returns the variables for a new process. Throws if another server would answer its probe.
     ///
     /// - Parameter programs: all programs. If another one probes the same port, that port may be in use.
     func prepareStart(among programs: [ProgramEntry]) async throws -> [String: String] {
+        self.variables[self.workerName]?.ofStandby.withLock { $0 = nil }
         let values: [String: String] = try self.variablesForStart()
         guard let probe = try self.networkProbe(with: values), let problem = await probe.problemBeforeStart() else {
             return values
@@ -100,7 +109,11 @@ extension ProgramEntry {
                         "has the same port for several copies, so one could answer for another: use a port such as 800${HOLDFAST_COPY}, or \"notify\""
                     )
                 }
-                if let used = old.values, used != values { new = ProgramVariables(.read(values)) }
+                // A standby reads its variables again later, but from the declaration with which it began to wait.
+                let waiting: ProgramDeclaration = old.ofStandby.withLock { $0 } ?? self.declaration
+                let hasSameSources: Bool =
+                    (waiting.envFiles, waiting.environment) == (self.declaration.envFiles, self.declaration.environment)
+                if let used = old.values, used != values || !hasSameSources { new = ProgramVariables(.read(values)) }
                 self.warnings += warnings.filter { !self.warnings.contains($0) }
                 self.searchPath = values["PATH"]
             } catch let error as UnreadableFile {

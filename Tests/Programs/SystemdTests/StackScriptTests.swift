@@ -40,7 +40,7 @@ struct StackOutcomeTests {
 struct StackStopTests {
     @Test(
         "a stack stops in order, and obeys its leases",
-        arguments: ["stops", "interrupted-job", "leases", "requests", "one-address-family"]
+        arguments: ["stops", "interrupted-job", "leases", "requests", "standbys", "one-address-family"]
     )
     func script(name: String) async throws { try await runScript(name) }
 }
