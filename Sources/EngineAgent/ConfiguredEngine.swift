@@ -13,6 +13,8 @@ package struct ReloadResult: Sendable {
     package let summary: String
     package let failures: [String]
     package let warnings: [String]
+    /// The copies that still run with an older declaration.
+    let postponed: [String]
 }
 
 /// An engine together with an agent's settings and plugins. The commands `run` and `check` use it, in `holdfastd` and
@@ -169,7 +171,8 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
                     "no worker has declared these changed keys with 'needs:', so restart the workers that use",
                     unused.map(\.dotted)
                 )
-            )
+            ),
+            postponed: changes.postponed
         )
     }
 

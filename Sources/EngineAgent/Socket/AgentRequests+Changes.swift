@@ -119,10 +119,15 @@ extension AgentRequests {
             notify("warning: \(warning)")
         }
         let failures: [String] = result.failures + (self.control.plugins?.unappliedChanges ?? [])
+        // Other workers can change their state while the copies are replaced, so select the affected ones now.
+        let related: Set<String> = Set(
+            await self.runner.changed(since: before) + self.runner.withDependents(result.postponed)
+        )
+        async let _: Void? = waits ? try? self.reporter.keepExtendingTimeout() : nil
         let roll: Task<ChangeOutcome, any Error> = await self.rollOutdatedCopies { if waits { notify($0) } }
         var outcome: ChangeOutcome = waits ? try await roll.value : ChangeOutcome(succeeded: true, text: "")
         if waits, outcome.succeeded {
-            let affected = await self.runner.changed(since: before)
+            let affected = await self.runner.changed(since: before).filter(related.contains)
             let watched = await self.runner.withDependents(affected).compactMap { before[$0] }
             outcome = try await self.outcome(of: affected, since: watched, mustStop: false, notify: notify)
         }
@@ -181,7 +186,7 @@ extension EngineRunner {
         names.filter { self.summary(of: $0)?.isManualJob == true }
     }
 
-    /// The copies of a program. The steady ones come last, so that a restart never begins with the only one that serves.
+    /// The copies of a program. The steady ones come last, so that no restart begins with the only one that serves.
     func copiesToChange(of name: String) -> [ManifoldReport] {
         let copies = self.reports(of: self.copies(of: name))
         let steady: Set<String> = Set(copies.map(\.name).filter(self.isSteady))

@@ -39,6 +39,14 @@ struct SystemdReporter: Sendable {
         }
     }
 
+    /// Keeps `systemctl reload` from timing out, until the task is cancelled.
+    func keepExtendingTimeout() async throws {
+        while true {
+            try await self.engine.clock.sleep(for: Self.extraTime / 3)
+            self.notifier.notify(.extendTimeout(Self.extraTime))
+        }
+    }
+
     /// Reloads the agent, and returns a description of the changes. Call this from only one task at a time.
     func reload() async -> Result<ReloadResult, any Error> {
         var result = Result<ReloadResult, any Error>.failure(CancellationError())
