@@ -68,8 +68,11 @@ extension AgentRequests {
         async throws -> ChangeOutcome
     {
         let quarter: Int = max(1, await self.runner.copies(of: program).count / 4)
-        var (rest, isFirst): (ArraySlice<String>, Bool) = (copies[...], true)
+        var (rest, provenAfter): (ArraySlice<String>, Int?) = (copies[...], nil)
         while !rest.isEmpty {
+            // A further reload can bring a release that no copy has tried yet.
+            let reloads: Int = self.reloadCount.withLock { $0 }
+            let isFirst: Bool = exchange(&provenAfter, with: reloads) != reloads
             var batch: [String] = []
             while batch.count < (isFirst ? 1 : quarter), let copy = rest.popFirst() {
                 // Do not undo a stop that an operator has requested meanwhile.
@@ -79,7 +82,6 @@ extension AgentRequests {
             guard try await self.apply(.bounce, to: batch) else { throw EngineControl.Failure.notSaved }
             let outcome: ChangeOutcome = try await self.check(batch, before: Array(rest), isFirst: isFirst, notify)
             guard outcome.succeeded else { return outcome }
-            isFirst = false
         }
         return ChangeOutcome(succeeded: true, text: "")
     }

@@ -18,6 +18,7 @@ struct AgentRequests: Sendable {
     let reporter: SystemdReporter
     private let sink: LogSink
     private let reloads = SerialQueue()
+    let reloadCount: Locked<Int> = .init(0)
     /// A queue for each program, because two rolling restarts at once could stop all its copies.
     let rollingRestarts = Locked<[String: SerialQueue]>([:])
     /// Ensures that only one report is created at a time. A worker answers only one request for its details at a time,
@@ -34,7 +35,12 @@ struct AgentRequests: Sendable {
 
     var control: EngineControl { self.reporter.agent.control }
 
-    func reload() async throws -> ReloadResult { try await self.reloads.run { try await self.reporter.reload().get() } }
+    func reload() async throws -> ReloadResult {
+        try await self.reloads.run {
+            defer { self.reloadCount.withLock { $0 += 1 } }
+            return try await self.reporter.reload().get()
+        }
+    }
 
     /// Answers the `stop` commands that wait for the engine to end. `problem` says why the shutdown was not clean, or
     /// is nil if it was clean.
