@@ -78,6 +78,9 @@ extension EngineMachine {
                 if let id { replaced.append(id) } else { changes.added.append(manifold.name) }
             }
         }
+        // A changed job that needs such copies runs once, after the last one was replaced.
+        let later: [ManifoldID: [ManifoldID]] = self.allUsers(of: Array(self.postponed)) { !$0.isAfter }
+        outdated.removeAll { later[$0] != nil && self.nodes[$0].isFinishedJob }
         for case (let id, true) in switched { self.waitForRequest(id) }
         let parked = self.newStops
         let stopped = self.change(removing: leaving.sorted() + replaced, installing: installed, restarting: outdated)

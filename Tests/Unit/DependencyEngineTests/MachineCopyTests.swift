@@ -61,7 +61,8 @@ import Testing
         var rig = try MachineRig([])
         func reload(needing inputs: [String]) throws -> GraphChanges {
             let copies = [1, 2].map { self.copy($0).with(\.edges, declare("x", needs: inputs).edges) }
-            let graph = Graph(copies + [declare("db"), self.user("proxy"), self.user("seed", isJob: true)])
+            let seed = self.user("seed", isJob: true).with(\.settings, [DeclaredSetting(inputs)])
+            let graph = Graph(copies + [declare("db"), self.user("proxy"), seed])
             let changes = rig.machine.apply(try rig.machine.plan(reloading: graph), now: rig.now)
             rig.advance(.zero)
             return changes
