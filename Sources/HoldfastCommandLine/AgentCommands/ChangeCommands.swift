@@ -1,4 +1,5 @@
 package import ArgumentParser
+import Glibc
 package import HoldfastWire
 
 /// Asks an agent for a change, and reports the outcome in the command's output and exit status.
@@ -143,6 +144,10 @@ package struct StartCommand<Address: EngineAddress>: ChangeCommand {
     package init() {}
 }
 
+/// Whether systemd runs this process for a unit, as in `ExecReload=`. Our units log such output as errors, and the
+/// agent logs a successful reload itself.
+package var isCommandOfUnit: Bool { getenv("MAINPID") != nil }
+
 package struct ReloadCommand<Address: EngineAddress>: AsyncParsableCommand {
     package static var configuration: CommandConfiguration {
         .init(
@@ -156,5 +161,5 @@ package struct ReloadCommand<Address: EngineAddress>: AsyncParsableCommand {
 
     package init() {}
 
-    @concurrent package func run() async throws { try await self.outcome.request(.reload) }
+    @concurrent package func run() async throws { try await self.outcome.request(.reload, isQuiet: isCommandOfUnit) }
 }

@@ -35,6 +35,6 @@ struct ReloadControllerCommand: AsyncParsableCommand {
             Terminal.printError(outcome.text)
             throw ExitCode.failure
         }
-        Terminal.printResult(outcome.text)
+        if !isCommandOfUnit { Terminal.printResult(outcome.text) }
     }
 }
