@@ -73,6 +73,11 @@ struct PrintUnit: ParsableCommand {
                 "this unit has a temporary user and a sandbox. If programs have the key \"user\", add --user root --no-sandbox"
             )
         }
+        if self.unit.runsAsRoot, let file = self.files.stackFile {
+            do {
+                _ = try PluginFile(file.lastPathComponent, in: .init(path: file.deletingLastPathComponent().path))
+            } catch { Terminal.printError("warning: the unit will not start, because \(file.path) \(error.problem)") }
+        }
         try self.unit.print(
             agent: HoldfastAgent.name,
             paths: [("--plugins", self.files.plugins), ("--file", self.files.stackFile?.path)],

@@ -41,6 +41,8 @@ package struct UnitOptions: ParsableArguments {
 
     package var hasTemporaryUser: Bool { self.user == nil && !self.userUnit }
 
+    package var runsAsRoot: Bool { ["root", "0"].contains(self.user) }
+
     package func validate() throws {
         if self.userUnit, self.user != nil { throw ValidationError("use either --user or --user-unit") }
         if self.noSandbox, !self.userUnit, self.user == nil { throw ValidationError("--no-sandbox requires --user") }
@@ -48,7 +50,7 @@ package struct UnitOptions: ParsableArguments {
 
     private var sandbox: ServiceUnit.Sandbox {
         if self.noSandbox || self.userUnit { return .off }
-        return ["root", "0"].contains(self.user) ? .keepingPrivileges : .full
+        return self.runsAsRoot ? .keepingPrivileges : .full
     }
 
     /// - Parameters:

@@ -38,6 +38,7 @@ stack /rooted <<<'web: sleep 999'
 holdfast-agent unit --user root --no-sandbox >/etc/systemd/system/rooted.service
 systemctl start rooted
 chown nobody holdfast.yaml
+holdfast-agent unit --user root 2>&1 >/dev/null | grep 'the unit will not start'
 fails 1 systemctl reload rooted
 fails 1 systemctl restart rooted
 await 'journalctl -q -u rooted | grep "holdfast.yaml belongs to user"'
