@@ -180,7 +180,7 @@ extension AgentRequests {
 }
 
 extension EngineRunner {
-    fileprivate func reports(of names: [String]) -> [ManifoldReport] { names.compactMap(self.report(of:)) }
+    func reports(of names: [String]) -> [ManifoldReport] { names.compactMap(self.report(of:)) }
 
     fileprivate func manualJobs(among names: [String]) -> [String] {
         names.filter { self.summary(of: $0)?.isManualJob == true }

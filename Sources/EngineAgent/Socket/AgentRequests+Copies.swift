@@ -58,55 +58,72 @@ extension AgentRequests {
         }
         guard !outdated.isEmpty else { return ChangeOutcome(succeeded: true, text: "") }
         _ = try await self.apply(.bounce, to: current.filter { $0.state == .backingOff }.map(\.name))
-        let outcome: ChangeOutcome = try await self.check(current.map(\.name), before: outdated, isFirst: true, notify)
-        guard outcome.succeeded else { return outcome }
-        return try await self.restart(outdated, of: program, wereParked: [], notify: notify)
+        return try await self.restart(outdated, of: program, after: current.map(\.name), notify: notify)
     }
 
-    /// Restarts the first copy alone, and then up to a quarter at a time. Ends if one does not become ready.
-    private func restart(_ copies: [String], of program: String, wereParked: Set<String>, notify: Notify)
-        async throws -> ChangeOutcome
-    {
+    /// Restarts the first copy alone, and then up to a quarter at a time. Ends as soon as a new copy fails.
+    ///
+    /// - Parameter replaced: the copies that are already new. They take the place of the first one.
+    private func restart(
+        _ copies: [String],
+        of program: String,
+        after replaced: [String] = [],
+        wereParked: Set<String> = [],
+        notify: Notify
+    ) async throws -> ChangeOutcome {
         let quarter: Int = max(1, await self.runner.copies(of: program).count / 4)
-        var (rest, provenAfter): (ArraySlice<String>, Int?) = (copies[...], nil)
-        while !rest.isEmpty {
-            // A further reload can bring a release that no copy has tried yet.
+        var (rest, batch, earlier): (ArraySlice<String>, [String], [String]) = (copies[...], replaced, [])
+        // The number of reloads when a copy was last tried alone. A further one can bring an untried release.
+        var triedAfter: Int? = replaced.isEmpty ? nil : self.reloadCount.withLock { $0 }
+        var isFirst: Bool = true
+        while true {
+            var outcome: ChangeOutcome = try await self.check(batch, isOnTrial: isFirst && !rest.isEmpty, notify)
+            guard !rest.isEmpty else { return outcome }
+            earlier += batch
+            if outcome.succeeded {
+                let awaited: [String] = await self.awaited(before: program, replaced: earlier)
+                outcome = try await self.check(awaited, isOnTrial: false, notify)
+            }
+            guard outcome.succeeded else {
+                let remark: String = "not restarted because of this: \(Array(rest).abbreviated())"
+                self.reporter.logger.warning("the restart of \(program) has failed; \(remark)")
+                outcome.text += "\n\(remark)"
+                return outcome
+            }
             let reloads: Int = self.reloadCount.withLock { $0 }
-            let isFirst: Bool = exchange(&provenAfter, with: reloads) != reloads
-            var batch: [String] = []
+            (isFirst, batch) = (exchange(&triedAfter, with: reloads) != reloads, [])
             while batch.count < (isFirst ? 1 : quarter), let copy = rest.popFirst() {
                 // Do not undo a stop that an operator has requested meanwhile.
                 guard let state = await self.runner.summary(of: copy)?.state else { continue }
                 if state != .parked || wereParked.contains(copy) { batch.append(copy) }
             }
             guard try await self.apply(.bounce, to: batch) else { throw EngineControl.Failure.notSaved }
-            let outcome: ChangeOutcome = try await self.check(batch, before: Array(rest), isFirst: isFirst, notify)
-            guard outcome.succeeded else { return outcome }
         }
-        return ChangeOutcome(succeeded: true, text: "")
     }
 
-    /// Waits until it is known whether these copies work, so that the `rest` may follow.
-    private func check(_ copies: [String], before rest: [String], isFirst: Bool, _ notify: Notify) async throws
-        -> ChangeOutcome
-    {
-        var outcome: ChangeOutcome = try await self.outcome(of: copies, since: [], mustStop: false, notify: notify)
-        guard !rest.isEmpty else { return outcome }
-        if isFirst, outcome.succeeded, let copy = copies.first,
+    /// What must work before a further copy stops: the new copies, and the inputs that its next start would wait for.
+    private func awaited(before program: String, replaced: [String]) async -> [String] {
+        let declaration: ProgramDeclaration? = self.control.plugins?.programs.first { $0.name == program }?.declaration
+        let inputs: [String] = declaration.map { $0.needs + $0.after } ?? []
+        return await self.runner.reports(of: replaced).filter { $0.state != .parked }.map(\.name)
+            + self.runner.reports(of: inputs).filter { $0.state != .ready && $0.state != .unknown }.map(\.name)
+    }
+
+    /// Waits until it is known whether these workers work.
+    ///
+    /// - Parameter isOnTrial: whether a copy that is ready at its start must first run for `trialTime`.
+    private func check(_ workers: [String], isOnTrial: Bool, _ notify: Notify) async throws -> ChangeOutcome {
+        var outcome: ChangeOutcome = try await self.outcome(of: workers, since: [], mustStop: false, notify: notify)
+        guard isOnTrial, outcome.succeeded, let copy = workers.first,
             await self.runner.summary(of: copy)?.isReadyAtStart == true,
             let time = await self.runner.report(of: copy)?.readyForMilliseconds, .milliseconds(time) < Self.trialTime
-        {
-            notify("\(copy) has no probe, so it must run for ten seconds before the other copies follow")
-            let end: Uptime = .sinceBoot() + Self.trialTime - .milliseconds(time)
-            while outcome.succeeded, .sinceBoot() < end {
-                try await EngineClock.real.sleep(for: .milliseconds(50))
-                outcome = try await self.outcome(of: copies, since: [], mustStop: false, notify: notify)
-            }
+        else { return outcome }
+        notify("\(copy) has no probe, so it must run for ten seconds before the other copies follow")
+        let end: Uptime = .sinceBoot() + Self.trialTime - .milliseconds(time)
+        while outcome.succeeded, .sinceBoot() < end {
+            try await EngineClock.real.sleep(for: .milliseconds(50))
+            outcome = try await self.outcome(of: workers, since: [], mustStop: false, notify: notify)
         }
-        guard !outcome.succeeded else { return outcome }
-        let remark: String = "not restarted because of this: \(rest.abbreviated())"
-        self.reporter.logger.warning("a copy has failed; \(remark)")
-        outcome.text += "\n\(remark)"
         return outcome
     }
 }

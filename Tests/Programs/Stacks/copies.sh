@@ -90,3 +90,24 @@ holdfast-agent reload
 [ $(grep -c new starts) = 8 ]
 grep -oE 'queue/[2-8] (stopped|is ready)' log | awk '/stopped/ { if (++down > most) most = down } /ready/ && down { down-- } END { exit most > 2 }'
 holdfast-agent reload | grep -x 'nothing that runs has changed'
+
+# A failed migration costs no copy, and a copy that fails after it was approved ends the roll.
+stack /late <<'END'
+migration: {command: test ! -e bad, job: true}
+web: {command: 'touch up.$HOLDFAST_COPY; exec sleep 999', probe: test -e up.$HOLDFAST_COPY -a ! -e hold.$HOLDFAST_COPY, after: migration, copies: 3}
+END
+holdfast-agent >log 2>&1 &
+await holdfast-agent status
+touch bad
+fails 1 holdfast-agent restart migration web 2>error
+grep 'not restarted.*web/1, web/2, web/3' error
+rm bad
+holdfast-agent restart migration
+touch hold.2
+holdfast-agent restart web 2>error &
+await 'grep "web/2 stopped" log'
+touch hold.1
+await 'grep "web/1 is failing" log'
+rm hold.2
+fails 1 wait $!
+grep 'not restarted.*web/3' error
