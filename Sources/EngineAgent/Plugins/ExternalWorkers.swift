@@ -127,6 +127,9 @@ package struct ExternalWorkers: Sendable {
         let (directory, names) = try self.list()
         let variables = Dictionary(self.programs.flatMap(\.variables)) { first, _ in first }
         var envFiles: [String: EnvFile] = [:]
+        let ports: [(String, Int, Duration)] = self.programs.flatMap(\.workers).compactMap { worker in
+            worker.probedPort.map { (worker.workerName, $0, worker.declaration.stopTimeout) }
+        }
         for name in names {
             do {
                 if let loader = self.loader, name.hasSuffix(".so") {
@@ -143,6 +146,7 @@ package struct ExternalWorkers: Sendable {
                 contents.declaredEssential += outline.filter(\.isEssential).map(\.name)
                 var programs = try ProgramFiles.read(file.bytes, path: file.path, directory: self.source.directory)
                 for index in programs.indices {
+                    programs[index].formerPorts = ports
                     try programs[index].loadVariables(
                         after: variables,
                         areProtected: self.isProtected,

@@ -23,6 +23,9 @@ package struct ProgramEntry: Sendable {
     /// Says that a file of variables cannot be read yet.
     var unreadableFile: String?
 
+    /// The local ports that the programs probed before the latest reload, and how long each program may take to stop.
+    var formerPorts: [(worker: String, port: Int, time: Duration)] = []
+
     /// The name of the manifold, such as `web`, or `web/2` for a copy.
     var workerName: String { self.name + (self.copy.map { "/\($0)" } ?? "") }
 

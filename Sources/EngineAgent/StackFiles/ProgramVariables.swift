@@ -64,17 +64,26 @@ extension ProgramEntry {
     func prepareStart(among programs: [ProgramEntry]) async throws -> [String: String] {
         self.variables[self.workerName]?.ofStandby.withLock { $0 = nil }
         let values: [String: String] = try self.variablesForStart()
-        guard let probe = try self.networkProbe(with: values), let problem = await probe.problemBeforeStart() else {
+        guard let probe = try self.networkProbe(with: values), let port = probe.localAddress?.port else {
             return values
         }
-        let others: [ProgramEntry] = programs.filter { $0.name != self.name && $0.declaration.probe.url != nil }
-        let isShared: Bool = others.flatMap(\.workers).contains { other in
-            let values: [String: String]? =
-                other.variables[other.workerName]?.values ?? (try? other.readVariables().values)
-            return (try? other.networkProbe(with: values ?? [:]))?.localAddress?.port == probe.localAddress?.port
+        // After a rename, the old program may still be stopping.
+        let former: [Duration] = self.formerPorts.filter { $0.port == port && $0.worker != self.workerName }.map(\.time)
+        let end: Uptime = .sinceBoot() + (former.max() ?? .zero)
+        while let problem = await probe.problemBeforeStart() {
+            let others: [ProgramEntry] = programs.filter { $0.name != self.name }.flatMap(\.workers)
+            if others.contains(where: { $0.probedPort == port }) { break }
+            guard .sinceBoot() < end else { throw ConfigurationError(problem) }
+            try await EngineClock.real.sleep(for: .milliseconds(20))
         }
-        guard isShared else { throw ConfigurationError(problem) }
         return values
+    }
+
+    /// The port of the probe, if that is a local URL.
+    var probedPort: Int? {
+        guard self.declaration.probe.url != nil else { return nil }
+        let values: [String: String]? = self.variables[self.workerName]?.values ?? (try? self.readVariables().values)
+        return (try? self.networkProbe(with: values ?? [:]))?.localAddress?.port
     }
 
     /// Checks the variables before a restart, and returns their warnings.

@@ -33,6 +33,16 @@ started pair/1 1
 rm broken.2
 wait $!
 
+# A renamed program waits for the port of its old process.
+stack /renamed <<<'old: {command: busybox httpd -f -p 8003, stop-signal: SIGWINCH, stop-timeout: 1s, probe: "tcp://127.0.0.1:8003"}'
+holdfast-agent >log 2>&1 &
+await holdfast-agent status
+sed -i s/^old/new/ holdfast.yaml
+fails 1 holdfast-agent reload 2>error
+grep 'old did not stop cleanly\|old was removed, but' error
+grep 'new is ready' error
+fails 1 grep 'in use' log
+
 # Another project's server does not answer for a program, unless the stack itself probes that port twice.
 stack /other <<'END'
 web: {command: sleep 999, probe: 'http://localhost:8000/page'}
