@@ -54,13 +54,16 @@ extension AgentRequests {
         }
         guard waits, isSaved else {
             let jobs: [String] = await self.runner.manualJobs(among: workers)
-            Task(executorPreference: Engine.threads) {
+            let known: Int = await self.runner.outcomes(of: jobs, mustStop: false, wording: self.control.wording).count
+            let ending: Task<ChangeOutcome, any Error> = Task(executorPreference: Engine.threads) {
                 try await self.withdrawing(jobs) {
-                    try await self.outcome(of: jobs, since: [], mustStop: false) { _ in }
+                    try await self.outcome(of: jobs, since: [], mustStop: request == .park) { _ in }
                 }
             }
             guard isSaved else { throw EngineControl.Failure.notSaved }
-            return ChangeOutcome(succeeded: true, text: "")
+            // Report what is already known, such as that this host is a standby.
+            return request != .park && known == jobs.count
+                ? try await ending.value : ChangeOutcome(succeeded: true, text: "")
         }
         return try await self.withdrawing(workers) {
             let rolled = try await roll.value

@@ -14,12 +14,10 @@ END
 done
 is_stopped() { holdfast-agent why $1 | grep 'starts only on request'; }
 (cd /a; holdfast-agent start invoices)
-for command in start restart; do
+for command in start restart 'start --no-wait'; do
     exits 3 holdfast-agent $command invoices
     is_stopped invoices
 done
-holdfast-agent start --no-wait invoices
-await is_stopped invoices
 
 holdfast-agent start export 2>error &
 await 'grep "waiting for export" error'
