@@ -128,6 +128,7 @@ extension EngineMachine {
         // Most manifolds are ready, so check this first to save time.
         if self.nodes[id].isReady {
             return self.degradation(of: id).map { self.failsProbe(id) ? $0 : "degraded: \($0)" }
+                ?? (self.postponed.contains(id) ? "it gets its new declaration at its next restart" : nil)
         }
         if let what = self.nodes[id].offReason {
             return "is a standby and waits for \(what)" + self.earlierFailures(id)

@@ -81,6 +81,7 @@ for _ in 1 2; do
     fails 1 holdfast-agent reload 2>error
     grep 'not restarted.*queue/2' error
     [ $(grep -c 'queue/. stopped' log) = 1 ]
+    holdfast-agent why queue/2 | grep 'new declaration'
 done
 # A signal replaces them too, at most a quarter at a time.
 echo RELEASE=new >.env
