@@ -210,7 +210,7 @@ struct GraphDrawing {
 extension GraphDrawing {
     func svg(_ wording: any EngineWording) -> String {
         let manifolds = self.report.manifolds
-        let readyCount = manifolds.count { $0.state == .ready }
+        let readyCount = manifolds.count { $0.state == .ready && $0.term != "failing" }
         let title =
             "\(wording.nouns.engine) \(self.report.state.rawValue) · \(readyCount) of \(manifolds.count) ready"
         var svg = SVGWriter(width: self.width, height: self.height, title: title)

@@ -23,10 +23,13 @@ extension EngineMachine {
             let ids = self.scopes.manifolds(under: prefix)
             let missing = ids.filter { !self.nodes[$0].isReady }.sorted { self.nodes[$0].name < self.nodes[$1].name }
             var seen: Set<ManifoldID> = []
+            let readyCount: Int = ids.count - missing.count - ids.count(where: self.failsProbe)
             explanation.state = missing.isEmpty ? .ready : .waiting
-            explanation.reason = "\(ids.count - missing.count) of \(ids.count) \(self.wording.nouns.worker)s are ready"
+            explanation.reason = "\(readyCount) of \(ids.count) \(self.wording.nouns.worker)s are ready"
             let degraded = ids.compactMap { id in
-                self.degradation(of: id).map { "\(self.nodes[id].name): degraded: \($0)" }
+                self.degradation(of: id).map {
+                    "\(self.nodes[id].name): \(self.failsProbe(id) ? "failing" : "degraded"): \($0)"
+                }
             }
             if let first = degraded.min() { explanation.reason += "; \(first)" }
             explanation.because = missing.map { self.explain($0, kind: .required, depth: 1, now: now, seen: &seen) }

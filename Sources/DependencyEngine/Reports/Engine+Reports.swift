@@ -173,7 +173,8 @@ extension EngineRunner {
     ///
     /// - Parameter state: the state to show if no worker has this name, for example because it is a prefix.
     package func state(of name: String, otherwise state: ManifoldState = .unknown) -> String {
-        let isDegraded = self.machine.ids[name].flatMap(self.machine.degradation) != nil
+        let id: ManifoldID? = self.machine.ids[name]
+        let isDegraded = id.flatMap(self.machine.degradation) != nil && id.map(self.machine.failsProbe) != true
         return "\(name): \(isDegraded ? "degraded" : self.label(of: name) ?? self.wording.name(of: state))"
     }
 

@@ -30,7 +30,9 @@ extension EngineWording {
     package var nouns: (worker: String, engine: String, bounce: String) { ("worker", "engine", "bounce") }
     package func name(of state: ManifoldState) -> String { state.rawValue }
     package func name(of event: EngineEvent.Kind) -> String { event.rawValue }
-    package func label(of worker: WorkerSummary) -> String { worker.isFinishedJob ? "done" : worker.state.rawValue }
+    package func label(of worker: WorkerSummary) -> String {
+        worker.isFinishedJob ? "done" : worker.failsProbe ? "failing" : worker.state.rawValue
+    }
     package func text(of state: EngineState) -> String { "the engine is \(state.rawValue)" }
     package func text(of reason: StopReason, input: String?) -> String? { nil }
     package var parkedText: String { "parked on request" }

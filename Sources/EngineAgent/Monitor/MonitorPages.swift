@@ -125,7 +125,9 @@ extension EngineReport {
         for (index, worker) in self.manifolds.enumerated() {
             report.manifolds[index].reason = worker.reason.map { _ in worker.term }
             report.manifolds[index].lastError = worker.lastError.map { _ in worker.term }
-            report.manifolds[index].degraded = worker.degraded.map { _ in "degraded" }
+            report.manifolds[index].degraded = worker.degraded.map { _ in
+                worker.term == "ready" ? "degraded" : worker.term
+            }
         }
         return report
     }
