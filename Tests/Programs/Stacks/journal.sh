@@ -39,6 +39,6 @@ grep 'its last output: reason' error
 await '[ $(journalctl -q -t pair | wc -l) = 2 ]'
 journalctl -q -t pair/2 | grep 'copy 2'
 holdfast-agent logs pair | grep 'pair/2: copy 2'
-fails 1 holdfast-agent logs pair typo >output 2>error
-grep 'copy 1' output
+fails 1 holdfast-agent logs pair typo >shown 2>error
+grep 'copy 1' shown
 grep 'no lines of typo' error
