@@ -233,6 +233,9 @@ extension EngineRunner {
         }
         if mustStop {
             guard worker.state != .stopping else { return nil }
+            guard worker.abandoned == 0 else {
+                return outcome(false, "has not stopped: an abandoned worker still runs")
+            }
             return worker.state == .parked ? outcome(true, wording.stoppedText) : outcome(false, "was started again")
         }
         guard self.state == .running else { return outcome(false, "does not run, because the agent is stopping") }
