@@ -278,6 +278,19 @@ import Testing
         )
     }
 
+    @Test("each stop of a worker fails while its abandoned instance still runs")
+    func stopOfAbandoned() async throws {
+        try await self.run(
+            #"""
+            echo '{"hangs": true}' >/etc/shop.json
+            shop >log 2>&1 &
+            await shop status
+            for _ in 1 2; do fails 1 shop stop stuck 2>error; done
+            grep 'stuck has not stopped' error
+            """#
+        )
+    }
+
     @Test("an agent's own backends get its metrics and metadata, follow the log level, and see no secrets")
     func backends() async throws {
         try await self.run(

@@ -10,6 +10,7 @@ import ProcessWorkers
         var savingSeconds = 0
         var canSave = true
         var traps = false
+        var hangs = false
         var password: Secret?
         var regions: [String] = []
         /// If this is set, the agent has a job that ends with this status, and a periodic worker.
@@ -32,6 +33,12 @@ import ProcessWorkers
             }
         }
         if settings.current.traps { Manifold.job("import") { fatalError("bad record") }.quarantinable() }
+        if settings.current.hangs {
+            Manifold("stuck") {
+                ClosureWorker { _ in try await Task { try await Task.sleep(for: .seconds(999)) }.value }
+            }
+            .stopping(graceful: .milliseconds(50), cancelled: .milliseconds(50))
+        }
         if let password = settings.current.password {
             Manifold.process(Resource<Void>("cache"), needs: settings.password) { _ in
                 print("the password has \(password.value.count) letters")
