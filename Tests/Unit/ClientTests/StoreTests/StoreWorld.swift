@@ -5,7 +5,7 @@ import Testing
 @testable import HoldfastClient
 
 /// Simulates contenders for one lease in a store. Requests and answers get lost, delayed and repeated, reads return old
-/// records, the record gets deleted, contenders are killed, and each has its own duration and clock.
+/// records, others delete and edit the record, contenders are killed, and each has its own duration and clock.
 struct StoreWorld {
     private struct Contender {
         var holding: StoreHolding
@@ -16,6 +16,9 @@ struct StoreWorld {
         /// The token under which it works, and the time on its clock at which that work ends.
         var work: (token: UInt64, until: Duration)?
         var hasWorked = false
+        let grace: Duration
+        /// The latest request. The store drops a slow write when its sender has gone on to another request.
+        var request = 0
     }
 
     private enum Event {
@@ -28,6 +31,12 @@ struct StoreWorld {
     var faultRate: Double
     /// Whether each watch ends after its first event.
     var endsWatches = false
+    /// How long the store takes for each write.
+    var writeTime = Duration.zero
+    /// What happens to the next requests: each is refused with this `Retry-After`, or lost with its connection if nil.
+    var refusals: [Duration?] = []
+    /// How often an extension has come after the work had to stop.
+    private(set) var lapses = 0
     private(set) var now = Duration.zero
     private(set) var record: LeaseRecord?
     private(set) var requestCount = 0
@@ -73,7 +82,7 @@ struct StoreWorld {
             seed: self.random.next(),
             now: self.now * rate
         )
-        self.contenders.append(Contender(holding: holding, rate: rate))
+        self.contenders.append(Contender(holding: holding, rate: rate, grace: HoldingTerms(duration: duration).grace))
         self.handle(index, .timer)
         return index
     }
@@ -95,6 +104,18 @@ struct StoreWorld {
 
     /// Gives the record a new version, as an edit of a label does.
     mutating func touch() { if let record = self.record { self.store(record) } }
+
+    /// Edits the record as another program does.
+    mutating func edit(_ change: (inout LeaseRecord) -> Void) {
+        guard var record = self.record else { return }
+        change(&record)
+        self.store(record)
+    }
+
+    /// Puts back a copy of an earlier record.
+    mutating func restore() {
+        if let old = self.history.compactMap(\.self).randomElement(using: &self.random) { self.store(old) }
+    }
 
     mutating func run(for duration: Duration) {
         let end = self.now + duration
@@ -118,11 +139,11 @@ struct StoreWorld {
         self.now = end
     }
 
-    private mutating func send(_ event: Event) {
+    private mutating func send(_ event: Event, after delay: Duration = .zero) {
         guard !self.chance(self.faultRate) else { return }
         repeat {
             let longest: Duration = self.chance(self.faultRate) ? .seconds(40) : .milliseconds(10)
-            self.queue.append((self.now + longest * self.random.nextUnit(), event))
+            self.queue.append((self.now + delay + longest * self.random.nextUnit(), event))
         } while self.chance(self.faultRate)
     }
 
@@ -139,6 +160,11 @@ struct StoreWorld {
         switch event {
         case .delivers(let index, let event): self.handle(index, event)
         case .arrives(let index, let request, let written):
+            guard self.writeTime == .zero || request == self.contenders[index].request else { return }
+            guard self.refusals.isEmpty else {
+                guard let delay = self.refusals.removeFirst() else { return }
+                return self.send(.delivers(index, .answered(request: request, .failed("busy", retryAfter: delay))))
+            }
             var answer = StoreHolding.Answer.conflict
             if written == nil {
                 let old = self.history.suffix(5).randomElement(using: &self.random) ?? nil
@@ -170,10 +196,12 @@ struct StoreWorld {
         switch action {
         case .read(let request):
             self.requestCount += 1
+            self.contenders[index].request = request
             self.send(.arrives(index, request: request, nil))
         case .write(let request, let record):
             self.requestCount += 1
-            self.send(.arrives(index, request: request, record))
+            self.contenders[index].request = request
+            self.send(.arrives(index, request: request, record), after: self.writeTime)
         case .watch:
             self.requestCount += 1
             self.contenders[index].isWatching = true
@@ -195,7 +223,10 @@ struct StoreWorld {
             #expect(self.working.isEmpty, "two holders work at \(self.now); repeat with HOLDFAST_SEED=\(self.seed)")
             #expect(token > self.starts.last?.token ?? 0, "a token falls; repeat with HOLDFAST_SEED=\(self.seed)")
             self.starts.append((index, self.now, token))
-        } else if !self.working.contains(index) {
+        } else if let work = self.contenders[index].work {
+            if work.until - self.contenders[index].grace <= self.now * self.contenders[index].rate { self.lapses += 1 }
+            guard self.working.contains(index) else { return }
+        } else {
             return
         }
         self.contenders[index].work = (token, safeUntil)
