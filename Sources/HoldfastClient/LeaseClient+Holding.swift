@@ -83,8 +83,8 @@ public struct Contender: Sendable, Hashable {
     case pinned(to: String)
     /// The cluster cannot be reached, or cannot grant leases at present. The text describes the problem.
     case unavailable(String)
-    /// A `LeaseStore` had no record of the lease. The record may have been deleted while a holder works. So this
-    /// contender has created a record in its own name, and waits this long.
+    /// A `LeaseStore` had no record of the lease, or one that no holder has released. It may have been deleted or edited
+    /// while a holder works, so this contender waits this long.
     case missingRecord(wait: Duration)
 
     /// The reason as a text for users.
@@ -95,7 +95,7 @@ public struct Contender: Sendable, Hashable {
             "pinned to \(holder), whose time has passed; an operator can end that with 'holdfast lease unpin'"
         case .unavailable(let problem): problem
         case .missingRecord(let wait):
-            "its record is new, so the work begins in \(wait.components.seconds) s, when any holder of a deleted record has stopped"
+            "its record is new or was edited, so the work begins in \(wait.components.seconds) s, when any earlier holder has stopped"
         }
     }
 

@@ -1,6 +1,6 @@
 /// What a `LeaseStore` keeps for one lease. A store must return these values as they were written.
 public struct LeaseRecord: Sendable, Hashable {
-    /// The name of the holder, or nil if the lease was released.
+    /// The name of the holder, or nil if the lease was released, which also sets `duration` to one second.
     public var holder: String?
     /// Distinguishes the holder from others with the same name.
     public var instance: String
@@ -19,6 +19,22 @@ public struct LeaseRecord: Sendable, Hashable {
     {
         (self.holder, self.instance, self.token) = (holder, instance, token)
         (self.duration, self.value, self.version) = (duration, value, version)
+    }
+}
+
+extension LeaseRecord {
+    /// A release writes this duration, as client-go does. That tells it from an edit that has only removed the holder.
+    static let durationOfRelease: Duration = .seconds(1)
+
+    var isReleased: Bool { self.holder == nil && self.duration == Self.durationOfRelease }
+
+    func isHeld(by instance: String) -> Bool { self.holder != nil && self.instance == instance }
+
+    /// The record after a release. It keeps the token, so that the next one is larger.
+    var released: LeaseRecord {
+        var record = self
+        (record.holder, record.value, record.duration) = (nil, nil, Self.durationOfRelease)
+        return record
     }
 }
 

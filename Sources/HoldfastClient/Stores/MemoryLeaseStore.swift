@@ -18,7 +18,7 @@ public final class MemoryLeaseStore: LeaseStore {
 
         func record(of name: String) -> LeaseRecord {
             self.records[name]
-                ?? LeaseRecord(holder: nil, instance: "", token: 1, duration: .zero, value: nil, version: "0")
+                ?? LeaseRecord(holder: nil, instance: "", token: 1, duration: .zero, value: nil, version: "0").released
         }
     }
 

@@ -7,8 +7,9 @@ import HoldfastUtilities
 /// Each write replaces the version that the contender has last seen, so an outdated read can only make a write fail.
 /// The rules are:
 ///
-/// - A released lease is taken at once.
-/// - A held lease is taken when its record has been unchanged for its duration, on this contender's clock.
+/// - A released lease is taken at once, unless its token shows that it is an old copy. It then counts as missing.
+/// - Any other record is held, even without a holder. It is taken when it has been unchanged for its duration, on this
+///   contender's clock.
 /// - A missing record may have been deleted while a holder works. The contender writes itself in, and extends the lease
 ///   for the longest duration that it knows before it begins. This is its *probation*.
 struct StoreHolding: Sendable {
@@ -53,6 +54,12 @@ struct StoreHolding: Sendable {
         case ended
     }
 
+    /// What a record means for a contender.
+    private enum Standing: Equatable {
+        case missing, released
+        case held(for: Duration)
+    }
+
     /// How long a contender leaves a lease to others after its own process has released it. Others may only poll.
     static let courtesy = Duration.seconds(2)
     /// How long a call that must not wait tries to reach the store.
@@ -81,6 +88,8 @@ struct StoreHolding: Sendable {
     /// The token of the tenure whose work has begun.
     private var heldToken: UInt64?
     private var largestToken: UInt64 = 0
+    /// The largest token that was seen in the store, and the longest duration that was seen with it.
+    private var newest: (token: UInt64, duration: Duration) = (0, .zero)
     private var longestDuration: Duration
     private var hasSeenChange = false
     private var actions: [Action] = []
@@ -143,14 +152,23 @@ struct StoreHolding: Sendable {
         case .owning(_, _, let renewAt): return self.mustRead ? .zero : renewAt
         case .contending:
             guard !self.mustRead, let since = self.seen?.since, let record = self.seen?.record else { return .zero }
-            guard record.holder == nil else { return since + self.duration(of: record) }
+            if case .held(let duration) = self.standing { return since + duration }
             return record.instance.hasPrefix(self.processPrefix) ? since + Self.courtesy : .zero
         }
     }
 
+    private var standing: Standing {
+        guard let record = self.seen?.record, record.holder != nil || record.token > 0 else { return .missing }
+        let isOldCopy: Bool = record.token < self.newest.token
+        if record.isReleased { return isOldCopy ? .missing : .released }
+        return .held(for: isOldCopy ? self.longestDuration : self.newest.duration)
+    }
+
+    private var isHeld: Bool { self.standing != .missing && self.standing != .released }
+
     private var needsWatch: Bool {
         guard case .contending = self.phase else { return false }
-        return !self.mustRead && self.pending == nil && self.seen?.record?.holder != nil
+        return !self.mustRead && self.pending == nil && self.isHeld
     }
 
     /// A contender that has seen no change must wait, because otherwise no later one could take a dead holder's lease.
@@ -194,7 +212,7 @@ struct StoreHolding: Sendable {
         record.version = self.seen?.record?.version
         switch self.phase {
         case .contending:
-            let needsProbation = self.seen?.record.map { $0.holder == nil && $0.token == 0 } ?? true
+            let needsProbation = self.standing == .missing
             self.largestToken = max(min(self.largestToken, .max - 1) + 1, unixTime)
             self.claim = (self.largestToken, needsProbation)
             record.token = self.largestToken
@@ -216,7 +234,8 @@ struct StoreHolding: Sendable {
 
     /// Whether no earlier holder can still work, so that this tenure may be released.
     private func mayWork(under token: UInt64) -> Bool {
-        token == self.heldToken || token == self.claim?.token && self.claim?.needsProbation == false
+        guard token >= self.newest.token else { return false }
+        return token == self.heldToken || token == self.claim?.token && self.claim?.needsProbation == false
     }
 
     private mutating func send(_ record: LeaseRecord?, now: Uptime) {
@@ -257,6 +276,7 @@ struct StoreHolding: Sendable {
             guard var record = written else { return }
             record.version = version
             (self.seen, self.mustRead, self.isFailing) = ((record, now), false, false)
+            self.remember(record)
             self.backoff.reset()
             if record.holder == nil { self.end(isFree: true) } else { self.confirm(record, sent: sent, now: now) }
         case .conflict:
@@ -277,10 +297,7 @@ struct StoreHolding: Sendable {
             if self.seen != nil, record?.holder != nil { self.hasSeenChange = true }
             self.seen = (record, now)
         }
-        if let record {
-            self.largestToken = max(self.largestToken, record.token)
-            if record.holder != nil { self.longestDuration = max(self.longestDuration, self.duration(of: record)) }
-        }
+        if let record { self.remember(record) }
         let isOwn = record?.isHeld(by: self.own.instance) == true
         switch self.phase {
         case .owning(let token, _, _) where isOwn && record?.token == token: return
@@ -292,13 +309,23 @@ struct StoreHolding: Sendable {
         case .owning, .contending: self.phase = .contending
         case .idle, .releasing, .ended: return
         }
-        guard let record, let holder = record.holder else { return }
+        guard let record, case .held(let duration) = self.standing else { return }
+        guard let holder = record.holder else { return self.actions.append(.waits(.missingRecord(wait: duration))) }
         // The answer to a claim was lost. Only another write tells how long the lease is safe.
         if isOwn {
             self.beginTenure(record.token, now: now)
         } else {
             self.actions.append(.waits(.held(by: holder, token: record.token)))
         }
+    }
+
+    private mutating func remember(_ record: LeaseRecord) {
+        self.largestToken = max(self.largestToken, record.token)
+        if record.token > self.newest.token { self.newest = (record.token, .zero) }
+        guard !record.isReleased else { return }
+        self.longestDuration = max(self.longestDuration, self.duration(of: record))
+        guard record.token == self.newest.token else { return }
+        self.newest.duration = max(self.newest.duration, self.duration(of: record))
     }
 
     /// Begins a tenure whose record was stored no later than `now`.
@@ -324,16 +351,5 @@ struct StoreHolding: Sendable {
         guard sent >= worksFrom, self.heldToken != nil || now < safeUntil - self.terms.grace else { return }
         self.heldToken = token
         self.actions.append(.hold(token: token, safeUntil: safeUntil))
-    }
-}
-
-extension LeaseRecord {
-    func isHeld(by instance: String) -> Bool { self.holder != nil && self.instance == instance }
-
-    /// The record after a release. It keeps the token, so that the next one is larger.
-    var released: LeaseRecord {
-        var record = self
-        (record.holder, record.value) = (nil, nil)
-        return record
     }
 }

@@ -11,6 +11,7 @@ import Testing
         "metadata": ["name": "job", "labels": ["team": "shop"], "annotations": ["note": "keep"]],
         "spec": [
             "renewTime": "2020-01-01T00:00:00.000000Z", "strategy": "OldestEmulationVersion", "leaseTransitions": 4,
+            "leaseDurationSeconds": 1,
         ],
     ]
 

@@ -29,6 +29,7 @@ import Testing
                 case 1, 2: world.release(index)
                 case 3 where deletes: world.delete(leavingEmptyRecord: world.chance(0.3))
                 case 4: world.touch()
+                case 5: world.edit { $0.holder = nil }
                 default: break
                 }
             }
@@ -37,6 +38,27 @@ import Testing
             let last = world.add(seconds: 10)
             world.run(for: .seconds(150))
             #expect(world.working == [last], "seed \(seed)")
+        }
+    }
+
+    @Test("no edit gives two holders among contenders that have seen the record")
+    func edits() async throws {
+        try await eachSeed(count: 50) { seed in
+            var world = StoreWorld(seed: seed)
+            for _ in 1...20 {
+                while world.living.count < 3 {
+                    world.add(seconds: [2, 5, 30].randomElement(using: &world.random) ?? 2)
+                }
+                world.run(for: .seconds(1) + .seconds(40) * world.random.nextUnit())
+                switch Int.random(in: 0..<3, using: &world.random) {
+                case 0: world.edit { $0.holder = nil }
+                case 1: world.edit { $0.duration = .seconds(2) }
+                default: world.restore()
+                }
+                world.run(for: .seconds(70))
+                if let index = world.living.randomElement(using: &world.random) { world.release(index) }
+            }
+            #expect(world.starts.count > 5, "seed \(seed)")
         }
     }
 
