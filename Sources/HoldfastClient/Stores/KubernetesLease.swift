@@ -36,7 +36,7 @@ struct KubernetesLease: Sendable {
         // client-go leaves our annotations in place when it takes the lease. An instance begins with its holder's name.
         let instance = self[.instance].flatMap { $0.hasPrefix(holder.map { "\($0)/" } ?? "") ? $0 : nil }
         let wasHeld = spec?["renewTime"]?.string != nil
-        return LeaseRecord(
+        var record = LeaseRecord(
             holder: holder,
             instance: instance ?? "",
             token: wasHeld ? max(self[.token].flatMap { UInt64($0) } ?? 1, 1) : 0,
@@ -44,6 +44,8 @@ struct KubernetesLease: Sendable {
             value: instance == nil ? nil : self[.value],
             version: self.version
         )
+        record.signOfLife = spec?.description
+        return record
     }
 
     /// Returns a copy that stores `record`.
@@ -55,12 +57,11 @@ struct KubernetesLease: Sendable {
         annotations[Annotation.value.rawValue] = record.value.map(JSONValue.string)
         metadata["annotations"] = .object(annotations)
 
-        // client-go compares whole seconds. It would overlook a write within the same second, or after a step of the
-        // clock.
-        let previous = spec["renewTime"]?.string.flatMap { try? Date("\($0.prefix(19))Z", strategy: .iso8601) }
-        let time = JSONValue.string(
-            "\(max(now, previous.map { $0 + 1 } ?? now).formatted(.iso8601).prefix(19)).000000Z"
-        )
+        // client-go compares whole seconds, so it would overlook a write within the same second.
+        let previous: Substring? = spec["renewTime"]?.string?.prefix(19)
+        let date: Date = now.formatted(.iso8601).prefix(19) == previous ? now + 1 : now
+        let fraction: Substring = "\(1_000_000 + Int64(date.timeIntervalSince1970 * 1e6) % 1_000_000)".suffix(6)
+        let time = JSONValue.string("\(date.formatted(.iso8601).prefix(19)).\(fraction)Z")
         if record.holder != nil, record.token != self.record.token {
             spec["acquireTime"] = time
             let transitions = previous == nil ? 0 : min(spec["leaseTransitions"]?.int ?? 0, Int64(Int32.max) - 1) + 1

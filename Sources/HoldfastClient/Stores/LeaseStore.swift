@@ -13,6 +13,8 @@ public struct LeaseRecord: Sendable, Hashable {
     /// The version that the store has given to this record. In a write, it is the version to replace, or nil if there
     /// must be no record yet.
     public var version: String?
+    /// The part of the stored object that each write of a holder changes, if others can change the rest.
+    var signOfLife: String?
 
     /// Creates a record.
     public init(holder: String?, instance: String, token: UInt64, duration: Duration, value: String?, version: String?)

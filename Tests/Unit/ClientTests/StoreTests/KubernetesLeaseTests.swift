@@ -13,15 +13,19 @@ import Testing
         value: "here",
         version: nil
     )
-    private let now = Date(timeIntervalSince1970: 1_800_000_000.7)
+    private let now = Date(timeIntervalSince1970: 1_800_000_000.75)
 
-    @Test("each write has a later second, and a duration rounds up")
+    @Test("each write has another second, the time follows the clock, and a duration rounds up")
     func times() {
         let first = KubernetesLease(name: "job").storing(self.own, now: self.now)
-        let second = first.storing(self.own, now: self.now - 100)
-        #expect(first.json["spec"]?["renewTime"] == "2027-01-15T08:00:00.000000Z")
-        #expect(second.json["spec"]?["renewTime"] == "2027-01-15T08:00:01.000000Z")
-        #expect(second.json["spec"]?["acquireTime"] == "2027-01-15T08:00:00.000000Z")
+        let second = first.storing(self.own, now: self.now)
+        #expect(first.json["spec"]?["renewTime"] == "2027-01-15T08:00:00.750000Z")
+        #expect(second.json["spec"]?["renewTime"] == "2027-01-15T08:00:01.750000Z")
+        #expect(
+            second.storing(self.own, now: self.now - 60).json["spec"]?["renewTime"] == "2027-01-15T07:59:00.750000Z"
+        )
+        #expect(second.json["spec"]?["acquireTime"] == "2027-01-15T08:00:00.750000Z")
+        #expect(first.record.signOfLife != second.record.signOfLife)
         #expect(
             second.record.duration == .seconds(3) && second.record.instance == "a/1/2" && second.record.value == "here"
         )

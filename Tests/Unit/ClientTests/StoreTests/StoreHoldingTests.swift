@@ -17,6 +17,7 @@ import Testing
             var world = StoreWorld(seed: seed, faultRate: [0.01, 0.1, 0.3][Int(seed % 3)])
             // A deletion is safe only if no unseen holder has a longer duration.
             let deletes = world.chance(0.5)
+            world.hasSignsOfLife = seed % 2 == 0
             for _ in 1...40 {
                 if world.living.count < 4 {
                     let seconds = deletes ? 10 : [2, 5, 30].randomElement(using: &world.random) ?? 2
@@ -60,6 +61,20 @@ import Testing
             }
             #expect(world.starts.count > 5, "seed \(seed)")
         }
+    }
+
+    @Test("annotations do not keep a dead holder")
+    mutating func annotations() {
+        self.world.hasSignsOfLife = true
+        let first = self.world.add()
+        self.world.add()
+        self.world.run(for: .seconds(21))
+        self.world.kill(self.world.working.first ?? first)
+        for _ in 1...10 {
+            self.world.touch()
+            self.world.run(for: .seconds(2))
+        }
+        #expect(self.starts == [15, 35])
     }
 
     @Test("a missing record takes one duration, a released one no time, and a dead holder's its own duration")

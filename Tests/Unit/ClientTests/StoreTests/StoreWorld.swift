@@ -31,6 +31,8 @@ struct StoreWorld {
     var faultRate: Double
     /// Whether each watch ends after its first event.
     var endsWatches = false
+    /// Whether the store tells a holder's writes from others, as Kubernetes does.
+    var hasSignsOfLife = false
     /// How long the store takes for each write.
     var writeTime = Duration.zero
     /// What happens to the next requests: each is refused with this `Retry-After`, or lost with its connection if nil.
@@ -109,6 +111,7 @@ struct StoreWorld {
     mutating func edit(_ change: (inout LeaseRecord) -> Void) {
         guard var record = self.record else { return }
         change(&record)
+        record.signOfLife? += " edited"
         self.store(record)
     }
 
@@ -170,7 +173,9 @@ struct StoreWorld {
                 let old = self.history.suffix(5).randomElement(using: &self.random) ?? nil
                 answer = .read(self.chance(self.faultRate) ? old : self.record)
             } else if written?.version == self.record?.version {
-                self.store(written)
+                var stored = written
+                stored?.signOfLife = self.hasSignsOfLife ? "\(self.history.count)" : nil
+                self.store(stored)
                 answer = .written(version: self.record?.version ?? "")
             }
             if self.chance(self.faultRate) {
