@@ -157,7 +157,7 @@ extension LeaseStore {
                     guard let record = try await store.read(name), record.isHeld(by: instance) else { return }
                     if try await store.write(releases ? record.released : record, to: name) != nil { return }
                 } catch let error where !error.endsWaitForStore {
-                    delay = max(delay, error.requestedDelay ?? .zero)
+                    delay = max(delay, min(error.requestedDelay ?? .zero, limit / 4))
                 }
                 try await ClientLoop.deadlines.sleep(for: delay)
             }

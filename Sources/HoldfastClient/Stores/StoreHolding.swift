@@ -64,6 +64,7 @@ struct StoreHolding: Sendable {
     static let courtesy = Duration.seconds(2)
     /// How long a call that must not wait tries to reach the store.
     static let shortestPatience = Duration.seconds(5)
+    private static let firstPatience: Duration = .seconds(2)
 
     private let own: LeaseRecord
     private let processPrefix: String
@@ -75,7 +76,11 @@ struct StoreHolding: Sendable {
     /// The latest record, and when this version was first seen.
     private var seen: (record: LeaseRecord?, since: Uptime)?
     private var mustRead = true
-    private var pending: (number: Int, sent: Uptime, record: LeaseRecord?)?
+    private var pending: (number: Int, sent: Uptime, limit: Duration, record: LeaseRecord?)?
+    /// The time that a request is expected to need at most. It doubles after each timeout.
+    private var patience: Duration = StoreHolding.firstPatience
+    /// When the work must stop unless the lease is extended.
+    private var workEnd: Uptime = .zero
     private var requestCount = 0
     private var backoff = ExponentialBackoff(first: .milliseconds(50), longest: .seconds(1))
     private var retryAt = Uptime.zero
@@ -105,7 +110,7 @@ struct StoreHolding: Sendable {
 
     /// When `Event.timer` is due.
     var deadline: Uptime? {
-        let request = self.pending.map { $0.sent + self.timeout } ?? self.nextRequest.map { max($0, self.retryAt) }
+        let request = self.pending.map { $0.sent + $0.limit } ?? self.nextRequest.map { max($0, self.retryAt) }
         let limit: Uptime? = if case .releasing(let until) = self.phase { until } else { self.timeToGiveUp }
         return [request, limit, self.needsWatch ? self.watchAt : nil].compactMap(\.self).min()
     }
@@ -129,8 +134,9 @@ struct StoreHolding: Sendable {
             (self.mustRead, self.retryAt) = (true, max(self.retryAt, now + (retryAfter ?? .zero)))
         case .release: self.beginRelease(now: now)
         }
-        if let pending = self.pending, pending.sent + self.timeout <= now {
-            self.receive(.failed("the store has not answered within \(self.timeout)", retryAfter: nil), now: now)
+        if let pending = self.pending, pending.sent + pending.limit <= now {
+            self.expect(requestsToTake: self.patience)
+            self.receive(.failed("the store has not answered within \(pending.limit)", retryAfter: nil), now: now)
         }
         self.proceed(now: now, unixTime: unixTime)
         return exchange(&self.actions, with: [])
@@ -138,13 +144,13 @@ struct StoreHolding: Sendable {
 
     // MARK: What is due
 
-    /// The time limit of a request. A holder has time for a second attempt before its work must stop.
-    private var timeout: Duration {
-        guard self.heldToken != nil else { return Self.shortestPatience }
-        return min(
-            (safeTime(ofGranted: self.own.duration) - self.terms.grace - self.terms.renewAfter) / 2,
-            .seconds(10)
-        )
+    /// Shortens a time limit or a pause, so that a holder has time for another attempt before its work must stop.
+    private func fitted(_ time: Duration, now: Uptime) -> Duration {
+        now < self.workEnd ? min(time, max((self.workEnd - now) / 2, .milliseconds(50))) : time
+    }
+
+    private mutating func expect(requestsToTake time: Duration) {
+        self.patience = max(min(time * 2, self.own.duration / 3), Self.firstPatience)
     }
 
     private var nextRequest: Uptime? {
@@ -242,7 +248,7 @@ struct StoreHolding: Sendable {
 
     private mutating func send(_ record: LeaseRecord?, now: Uptime) {
         self.requestCount += 1
-        self.pending = (self.requestCount, now, record)
+        self.pending = (self.requestCount, now, self.fitted(self.patience, now: now), record)
         self.actions.append(record.map { .write(request: self.requestCount, $0) } ?? .read(request: self.requestCount))
     }
 
@@ -268,7 +274,7 @@ struct StoreHolding: Sendable {
     // MARK: Answers
 
     private mutating func receive(_ answer: Answer, now: Uptime) {
-        guard let (_, sent, written) = self.pending.take() else { return }
+        guard let (_, sent, _, written) = self.pending.take() else { return }
         switch answer {
         case .read(let record):
             (self.mustRead, self.isFailing) = (false, false)
@@ -279,6 +285,7 @@ struct StoreHolding: Sendable {
             record.version = version
             (self.seen, self.mustRead, self.isFailing) = ((record, now), false, false)
             self.remember(record)
+            self.expect(requestsToTake: now - sent)
             self.backoff.reset()
             if record.holder == nil { self.end(isFree: true) } else { self.confirm(record, sent: sent, now: now) }
         case .conflict:
@@ -289,7 +296,8 @@ struct StoreHolding: Sendable {
             (self.mustRead, self.isFailing, self.retryAt) = (true, false, self.backoff.failures > 1 ? now + delay : now)
         case .failed(let problem, let retryAfter):
             (self.mustRead, self.isFailing) = (true, true)
-            self.retryAt = now + max(self.backoff.next(random: self.random.nextUnit()), retryAfter ?? .zero)
+            let pause: Duration = max(self.backoff.next(random: self.random.nextUnit()), retryAfter ?? .zero)
+            self.retryAt = now + self.fitted(pause, now: now)
             self.actions.append(self.heldToken == nil ? .waits(.unavailable(problem)) : .explain(problem))
         }
     }
@@ -351,7 +359,7 @@ struct StoreHolding: Sendable {
         )
         // After a slow answer, the work would have to stop before the next extension.
         guard sent >= worksFrom, self.heldToken != nil || now < safeUntil - self.terms.grace else { return }
-        self.heldToken = token
+        (self.heldToken, self.workEnd) = (token, safeUntil - self.terms.grace)
         self.actions.append(.hold(token: token, safeUntil: safeUntil))
     }
 }

@@ -103,8 +103,12 @@ extension LeaseRun {
         if status.state != .lost, let kill { status.reason = (status.reason.map { "\($0); " } ?? "") + kill }
         terminal?.restore(includingModes: status.state != .released)
         self.report(status)
-        if status.state == .lost, case .running(isStopping: false) = lastStage {
-            await held.releaseAfterLoss(within: contender.longestRelease)
+        if source.client == nil {
+            // A slow store can need longer than a cluster. After the duration, the lease is free anyway.
+            await held.release(within: min(contender.duration, .seconds(60)))
+        } else if status.state == .lost, case .running(isStopping: false) = lastStage {
+            // Leases do not expire during an outage, so the cluster still lists this process as the holder afterwards.
+            await held.release(within: contender.longestRelease)
         } else {
             await held.release()
         }

@@ -155,13 +155,8 @@ extension [HeldLease] {
         }
     }
 
-    /// Releases all leases, and waits until the cluster has confirmed this, `limit` has passed or the task is
-    /// cancelled.
-    ///
-    /// The release matters after an outage of the cluster. During the outage, `lease run` stops its command and treats
-    /// the lease as lost. But leases do not expire during an outage, so the cluster still lists this process as the
-    /// holder afterwards. Without a release, the service could not start again until the lease expires.
-    func releaseAfterLoss(within limit: Duration) async {
+    /// Releases all leases, and waits until this is confirmed, `limit` has passed or the task is cancelled.
+    func release(within limit: Duration) async {
         await withDiscardingTaskGroup { group in
             for held in self {
                 group.addTask {

@@ -84,7 +84,9 @@ package final class HTTPSClient: Sendable {
             case (.head(let received), _): head = received
             case (.body(let bytes), let head?): try receive(head, bytes)
             case (.end, let head?):
-                isReusable = head.isKeepAlive
+                // After an error of the server, another connection may lead to a better one.
+                isReusable =
+                    head.isKeepAlive && (head.status.code < 300 || [.notFound, .conflict].contains(head.status))
                 return head
             case (_, nil): break
             }

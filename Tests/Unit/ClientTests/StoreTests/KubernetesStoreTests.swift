@@ -85,7 +85,11 @@ import Testing
             #expect(await failure(nil) == nil)
             #expect(await failure(.forbidden)?.endsWaitForStore == false)
             #expect(await failure(.notFound)?.endsWaitForStore == false)
+            let connections = server.state.withLock { $0.connections.count }
             #expect(await failure(.tooManyRequests)?.retryAfter == .seconds(3))
+            _ = await failure(.internalServerError)
+            _ = await failure(nil)
+            #expect(server.state.withLock { $0.connections.count } == connections + 2, "each error ends its connection")
             server.state.withLock { $0.token = "second" }
             #expect(await failure(nil)?.endsWaitForStore == false)
             try server.write("", to: "token")

@@ -77,6 +77,42 @@ import Testing
         #expect(self.starts == [15, 35])
     }
 
+    @Test("a contender gets and keeps its lease whenever the store answers within a fifth of the time for an extension")
+    func slowStore() async throws {
+        try await eachSeed(count: 50) { seed in
+            var world = StoreWorld(seed: seed)
+            let seconds = [15, 30, 120, 300].randomElement(using: &world.random) ?? 15
+            let terms = HoldingTerms(duration: .seconds(seconds))
+            let slowest = (safeTime(ofGranted: terms.duration) - terms.grace - terms.renewAfter) / 5
+            world.writeTime = slowest
+            let holder = world.add(seconds: seconds)
+            world.run(for: terms.duration * 3)
+            for _ in 1...20 {
+                world.writeTime = .zero
+                switch Int.random(in: 0..<4, using: &world.random) {
+                case 0: world.writeTime = slowest * world.random.nextUnit()
+                case 1: world.refusals = [.seconds(32), .seconds(16) * world.random.nextUnit()]
+                case 2: world.refusals = [nil]
+                default: world.touch()
+                }
+                world.run(for: terms.duration * (1 + world.random.nextUnit()))
+            }
+            #expect(world.lapses == 0 && world.working == [holder], "seed \(seed)")
+        }
+    }
+
+    @Test("a release outlasts a dead connection and a long Retry-After", arguments: [nil, Duration.seconds(32)])
+    mutating func releaseWithRetry(refusal: Duration?) {
+        let first = self.world.add(seconds: 30)
+        self.world.run(for: .seconds(31))
+        self.world.add(seconds: 30)
+        self.world.run(for: .seconds(4))
+        self.world.refusals = [refusal]
+        self.world.release(first)
+        self.world.run(for: .seconds(60))
+        #expect(self.starts == [30, refusal == nil ? 37 : 45])
+    }
+
     @Test("a missing record takes one duration, a released one no time, and a dead holder's its own duration")
     mutating func takeovers() {
         let first = self.world.add(seconds: 15)
