@@ -305,6 +305,13 @@ struct StoreHolding: Sendable {
     private mutating func see(_ record: LeaseRecord?, now: Uptime) {
         if self.seen == nil || self.seen?.record?.version != record?.version {
             if self.seen != nil, record?.holder != nil { self.hasSeenChange = true }
+            // A release shows that the holder was still alive when the time to wait ended.
+            if case .contending = self.phase, self.isHeld, record?.isReleased == true, let limit = self.giveUpAt,
+                limit <= now
+            {
+                self.actions.append(.giveUp)
+                self.beginRelease(now: now)
+            }
             self.seen = (record, now)
         }
         if let record { self.remember(record) }

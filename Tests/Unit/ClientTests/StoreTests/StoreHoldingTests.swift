@@ -190,6 +190,17 @@ import Testing
         #expect(self.starts == [15, 36])
     }
 
+    @Test("a release after the time to wait does not grant the lease", arguments: [0, 2, 4])
+    mutating func lateRelease(seconds: Int) {
+        let first = self.world.add(seconds: 30)
+        self.world.run(for: .seconds(31))
+        let second = self.world.add(seconds: 30, waiting: .seconds(seconds))
+        self.world.run(for: .seconds(3))
+        self.world.release(first)
+        self.world.run(for: .seconds(5))
+        #expect(seconds < 3 ? self.world.giveUps[second] != nil && self.starts == [30] : self.starts == [30, 34])
+    }
+
     @Test("a call that must not wait gives up after five seconds without a store")
     mutating func outage() {
         self.world.faultRate = 1
