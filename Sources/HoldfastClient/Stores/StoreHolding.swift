@@ -221,7 +221,7 @@ struct StoreHolding: Sendable {
         switch self.phase {
         case .contending:
             let needsProbation = self.standing == .missing
-            self.largestToken = max(min(self.largestToken, .max - 1) + 1, unixTime)
+            self.largestToken = max(min(self.largestToken, .max - 1) + 1, TokenClock.firstToken(at: unixTime))
             self.claim = (self.largestToken, needsProbation)
             record.token = self.largestToken
             // The next holder must also wait for the rest of this contender's probation.

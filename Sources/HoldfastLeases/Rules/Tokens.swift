@@ -7,12 +7,10 @@
 // from.
 
 import HoldfastConsensus
+import HoldfastUtilities
 
 /// What distinguishes a new or restored cluster from all others.
 package struct Founding: Sendable {
-    /// The beginning of the year 2026, in microseconds since 1970. A cluster of that date would have the offset 0.
-    private static let epoch: UInt64 = 1_767_225_600_000_000
-
     /// In microseconds since 1970.
     let date: UInt64
     /// All fencing tokens of the cluster will be larger than this one.
@@ -26,12 +24,11 @@ package struct Founding: Sendable {
     }
 
     /// The offset that the date gives the cluster.
-    var usualOffset: UInt64 { min(self.date.distance(above: Self.epoch), FencingToken.largestFromClock - self.date) }
+    var usualOffset: UInt64 { TokenClock.firstToken(at: self.date) - self.date }
 }
 
 extension FencingToken {
-    /// No clock raises a token above this value, so that a quarter of all tokens remain available.
-    static let largestFromClock: UInt64 = 3 << 51
+    static let largestFromClock: UInt64 = TokenClock.largest
 }
 
 extension LeaseState {

@@ -81,6 +81,16 @@ private struct BlockingStore: LeaseStore {
         #expect(try store.read("job")?.holder == nil)
     }
 
+    @Test("a token lies between the first tokens of a cluster that is created before and one that is created later")
+    func tokens() async throws {
+        func ofNewCluster() -> UInt64 { TokenClock.firstToken(at: UInt64(currentUnixTime * 1_000_000)) }
+        let earlier = ofNewCluster()
+        let held = try await LeaseSource.store(MemoryLeaseStore()).hold("job", slots: 1, as: Contender(), waiting: nil)
+        { _ in }
+        #expect((earlier...ofNewCluster()).contains(held.token))
+        await held.release()
+    }
+
     @Test("a guard extends and releases only the record of its own instance")
     func acting() async throws {
         let store = MemoryLeaseStore()
