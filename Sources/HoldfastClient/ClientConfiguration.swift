@@ -183,23 +183,15 @@ extension ClientConfiguration {
 
     /// Creates TLS settings that accept only certificates from the trusted authorities.
     package func makeTLSContext() throws(LeaseClientError) -> NIOSSLContext {
-        do { return try Self.makeTLSContext(trusting: self.caCertificate == "system" ? nil : self.authorities()) } catch
-        {
+        do {
+            guard self.caCertificate != "system" else { return try .client(roots: .default) }
+            let authorities: [NIOSSLCertificate] = try self.authorities()
+            // A cluster's own authority is a root, so it works even in a sandbox without `/proc`.
+            return try self.trustsOnlyCluster
+                ? .client(roots: .certificates(authorities)) : .client(trusting: authorities)
+        } catch {
             throw LeaseClientError(.configuration, "\"ca-certificate\" is not a PEM certificate", cause: error)
         }
-    }
-
-    /// - Parameter authorities: nil for those of the system.
-    static func makeTLSContext(trusting authorities: [NIOSSLCertificate]?) throws -> NIOSSLContext {
-        var tls = TLSConfiguration.makeClientConfiguration()
-        tls.minimumTLSVersion = .tlsv12
-        // List the signature algorithms explicitly, because BoringSSL's default list lacks P-521 and Ed25519.
-        tls.verifySignatureAlgorithms = [
-            .ecdsaSecp256R1Sha256, .ecdsaSecp384R1Sha384, .ecdsaSecp521R1Sha512, .ed25519, .rsaPssRsaeSha256,
-            .rsaPssRsaeSha384, .rsaPssRsaeSha512, .rsaPkcs1Sha256, .rsaPkcs1Sha384, .rsaPkcs1Sha512,
-        ]
-        if let authorities { tls.trustRoots = .certificates(authorities) }
-        return try NIOSSLContext(configuration: tls)
     }
 }
 

@@ -112,6 +112,8 @@ def _parse(values: object) -> Configuration:
             tls.load_verify_locations(cadata=pem)
         except (ssl.SSLError, TypeError, ValueError) as error:
             raise ValueError('"ca-certificate" must be a PEM certificate or "system"') from error
+        # Trust each of these certificates, even if it is not a root.
+        tls.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         # Certificates from the cluster's own authority are valid under any address.
         if {b"Holdfast cluster " in each for each in tls.get_ca_certs(binary_form=True)} == {True}:
             server_name = "juju-apiserver"

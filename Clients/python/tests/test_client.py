@@ -3,6 +3,7 @@ import contextlib
 import json
 import logging
 import socket
+import ssl
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -242,3 +243,10 @@ def test_aiohttp_is_loaded_when_the_first_client_is_created(python):
         print("aiohttp" in sys.modules)
         """)
     assert process.stdout.read().split() == ["False", "True"]
+
+
+def test_a_certificate_in_the_file_is_trusted_even_if_it_is_no_root(cluster, name):
+    own = ssl.get_server_certificate(("127.0.0.1", cluster.ports[0]))
+    changes = {"ca-certificate": own, "controllers": [f"127.0.0.1:{cluster.ports[0]}"]}
+    with holdfast.Client(cluster.file_with(changes)) as client:
+        assert client.status(name).holder is None

@@ -48,7 +48,7 @@ public final class KubernetesLeaseStore: LeaseStore {
         self.namespace = try Self.word(inFile: "namespace", of: directory)
         let makeTLS = { @Sendable () throws(LeaseClientError) -> NIOSSLContext in
             do {
-                return try ClientConfiguration.makeTLSContext(
+                return try .client(
                     trusting: NIOSSLCertificate.fromPEMFile("\(directory)/ca.crt")
                 )
             } catch {

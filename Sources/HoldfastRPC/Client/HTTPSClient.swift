@@ -105,7 +105,10 @@ package final class HTTPSClient: Sendable {
         .flatMapThrowing { channel in
             let reader = Reader()
             do {
-                let handler = try NIOSSLClientHandler(context: tls, serverHostname: host.isIPAddress ? nil : host)
+                let handler = try NIOSSLClientHandler(
+                    context: tls,
+                    serverHostname: host.isIPAddress ? nil : host.withoutFinalDot
+                )
                 try channel.pipeline.syncOperations.addHandlers(
                     handler,
                     HTTPRequestEncoder(),

@@ -136,4 +136,7 @@ struct KnownAddresses: Resolver, Sendable {
 extension String {
     /// Whether this host is an IPv4 or IPv6 address, and not a name.
     package var isIPAddress: Bool { (try? SocketAddress(ipAddress: self, port: 0)) != nil }
+
+    /// The name of a host as TLS needs it; see RFC 6066.
+    var withoutFinalDot: String { self.hasSuffix(".") ? String(self.dropLast()) : self }
 }

@@ -70,10 +70,11 @@ package enum UpgradeClient {
                         )
                         let codec = HTTPCodec(encoder: HTTPRequestEncoder(), decoder: ByteToMessageHandler(decoder))
                         try channel.pipeline.syncOperations.addHandlers([
-                            NIOSSLClientHandler(context: tls, serverHostname: serverName), codec.encoder, codec.decoder,
+                            NIOSSLClientHandler(context: tls, serverHostname: serverName?.withoutFinalDot),
+                            codec.encoder, codec.decoder,
                             UpgradeClientHandler(
                                 address: address,
-                                requiredName: serverName == host ? host : nil,
+                                requiredName: serverName == host ? host.withoutFinalDot : nil,
                                 request: head,
                                 webSocket: webSocket,
                                 deadline: deadline,

@@ -99,6 +99,16 @@ import Testing
         }
     }
 
+    @Test("each certificate in the file is trusted, even if it is no root")
+    func partialChain() async throws {
+        let bundle =
+            String(repeating: TestCertificates.foreignAuthority + "\n", count: 200) + TestCertificates.controller
+        try await KubernetesStandIn.with(authority: bundle) { _, store in
+            let record = try await store.read("job")
+            #expect(record == nil)
+        }
+    }
+
     @Test("a server with a foreign certificate gets no token")
     func foreignServer() async throws {
         try await KubernetesStandIn.with(authority: TestCertificates.foreignAuthority) { server, store in
