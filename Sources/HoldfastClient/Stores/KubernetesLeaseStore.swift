@@ -199,6 +199,8 @@ public final class KubernetesLeaseStore: LeaseStore {
         let hasWorked = Self.permitted.withLock { $0[self.directory]?.contains(verb) == true }
         var error =
             switch response.status {
+            // Admission also answers 403, for example while the namespace is being deleted.
+            case .forbidden where message?.contains(" cannot \(verb) ") == false: LeaseClientError(.unreachable, text)
             case .forbidden:
                 LeaseClientError(
                     hasWorked ? .unreachable : .unauthorized,

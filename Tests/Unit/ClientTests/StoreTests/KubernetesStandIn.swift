@@ -16,6 +16,7 @@ final class KubernetesStandIn: Sendable {
         var token = "first"
         /// The answer to all requests, if it is set.
         var refusal: HTTPResponseStatus?
+        var message = "User \"pod\" cannot get resource \"leases\""
         var methods: [String] = []
         var connections: [any Channel] = []
         var watches: [any Channel] = []
@@ -108,7 +109,7 @@ final class KubernetesStandIn: Sendable {
         let body = request.body.flatMap { try? JSONValue.parse($0) }
         state.methods.append(head.method.rawValue)
         guard head.headers["Authorization"] == ["Bearer \(state.token)"] else { return (.unauthorized, [:]) }
-        if let status = state.refusal { return (status, ["message": "not now"]) }
+        if let status = state.refusal { return (status, ["message": .string(state.message)]) }
         switch (head.method, head.uri) {
         case (.GET, "\(collection)?watch=true&fieldSelector=metadata.name%3Djob"): return nil
         case (.GET, "\(collection)/job"):

@@ -84,6 +84,8 @@ import Testing
             #expect(forbidden?.endsWaitForStore == true && forbidden?.message.contains("a Role with the verbs") == true)
             #expect(await failure(nil) == nil)
             #expect(await failure(.forbidden)?.endsWaitForStore == false)
+            server.state.withLock { $0.message = "the namespace is being terminated" }
+            #expect(await failure(.forbidden)?.message.contains("Role") == false)
             #expect(await failure(.notFound)?.endsWaitForStore == false)
             let connections = server.state.withLock { $0.connections.count }
             #expect(await failure(.tooManyRequests)?.retryAfter == .seconds(3))
