@@ -446,19 +446,25 @@ struct Check: ClusterCommand {
     @OptionGroup var slots: SlotsOption
 
     func execute() async throws -> Int32 {
-        let status = try await withClient { client in
+        let isInStore: Bool = ServiceLease.storeName != nil
+        guard !isInStore || self.slots.slots == 1 else {
+            throw LeaseClientError(.notValid, "slots need holdfastd: remove them")
+        }
+        let status = try await withLeaseSource { source in
             let requests = try self.options.lease.slots(self.slots.slots).map {
                 CheckRequest($0, holder: self.holder, instance: self.instance, token: self.token)
             }
             guard requests.count == 1 || self.holder != nil else {
                 throw LeaseClientError(.notValid, "--slots requires --holder")
             }
-            let statuses = try await client.check(requests)
+            let statuses = try await source.check(requests)
             return statuses.first(where: \.matches) ?? statuses[0]
         }
-        var text = "\(status.lease): free\(status.isPinned ? ", pinned" : "")"
+        var text = "\(status.lease): \(isInStore ? "no recorded holder" : "free")\(status.isPinned ? ", pinned" : "")"
         if let holder = status.holder {
-            text = "\(status.lease): held by \(holder)" + (status.token.map { ", token \($0)" } ?? "")
+            text =
+                "\(status.lease): \(isInStore ? "recorded holder" : "held by") \(holder)"
+                + (status.token.map { ", token \($0)" } ?? "")
             if !status.remaining.isEmpty { text += ", \(status.remaining)\(status.isPinned ? "" : " left")" }
             if status.candidates > 0 { text += ", \(status.candidates) waiting" }
             if let value = status.value { text += ", value \(value)" }

@@ -48,7 +48,8 @@ struct Watch: ClusterCommand {
     }
 
     func execute() async throws -> Int32 {
-        try await withClient { client in
+        try await withLeaseSource { source in
+            guard let client = source.client else { return try await self.follow(in: source) }
             var query = WatchQuery(
                 namespace: self.lease?.namespace ?? self.namespace,
                 model: self.model,
@@ -96,6 +97,22 @@ struct Watch: ClusterCommand {
                 }
             }
         }
+    }
+
+    /// Prints the recorded holder of one lease in a store. A store has no cursors, and does not say why a tenure ends.
+    private func follow(in source: LeaseSource) async throws -> Int32 {
+        guard let lease = self.lease, self.after == nil else {
+            throw LeaseClientError(.notValid, "in a store, name one lease, and leave out --after")
+        }
+        // As with a cluster, fail if the lease cannot be read at first.
+        _ = try await source.check([CheckRequest(lease)])
+        try await source.follow(lease) {
+            try? self.print($0, cursor: nil)
+        } _: { status in
+            let (kind, text) = status.holder == nil ? ("free", "no recorded holder") : ("held", "recorded holder")
+            try? self.print(kind, text, lease, status.holder, status.token, status.value, cursor: Self.incompleteState)
+        }
+        return ExitStatus.success
     }
 
     /// Reads the selected leases. The returned cursor marks the moment before the first page was read.

@@ -61,7 +61,8 @@ package enum LeaseSource: Sendable {
     /// Throws an error if this process was started by a `lease run` command or an agent that already holds one of the
     /// leases for it. Without this check, the process would wait for that lease forever.
     package func rejectNesting(_ leases: [Lease]) async throws {
-        guard let tokens = LeaseEnvironment.outerTokens, let statuses = try? await self.check(leases),
+        guard let tokens = LeaseEnvironment.outerTokens,
+            let statuses = try? await self.check(leases.map { CheckRequest($0) }),
             let own = statuses.first(where: { tokens.split(separator: " ").contains("\($0.token ?? 0)") })
         else { return }
         throw LeaseClientError(
@@ -70,26 +71,34 @@ package enum LeaseSource: Sendable {
         )
     }
 
-    private func check(_ leases: [Lease]) async throws -> [LeaseStatus] {
+    /// Returns the status of each lease. A store knows only the recorded holder, who may have died.
+    package func check(_ requests: [CheckRequest]) async throws -> [LeaseStatus] {
         switch self {
-        case .cluster(let client): return try await client.check(leases.map { CheckRequest($0) })
+        case .cluster(let client): return try await client.check(requests)
         case .store(let store):
             var statuses: [LeaseStatus] = []
-            for lease in leases {
-                statuses.append(LeaseStatus(lease, try await store.call { try await $0.read(lease.name) }))
+            for request in requests {
+                try Self.checkForStore(request.lease, slots: 1, Contender())
+                statuses.append(LeaseStatus(request, try await store.call { try await $0.read(request.lease.name) }))
             }
             return statuses
         }
     }
 
     /// Calls `body` with the current status of a lease, and again whenever its holder has changed.
-    func follow(_ lease: Lease, _ body: @escaping @Sendable (LeaseStatus) -> Void) async throws {
+    ///
+    /// - Parameter onContact: called when a store stops answering, and when it answers again.
+    package func follow(
+        _ lease: Lease,
+        onContact: (ClusterContact) -> Void = { _ in },
+        _ body: @escaping @Sendable (LeaseStatus) -> Void
+    ) async throws {
         switch self {
         case .cluster(let client): try await client.follow(lease) { body($0) }
         case .store(let store):
             let latest = Locked<LeaseStatus?>(nil)
             let report = { @Sendable (record: LeaseRecord?) in
-                let status = LeaseStatus(lease, record)
+                let status = LeaseStatus(CheckRequest(lease), record)
                 if latest.withLock({ exchange(&$0, with: status) }) != status { body(status) }
             }
             // Calls that block would otherwise use more and more threads.
@@ -102,12 +111,17 @@ package enum LeaseSource: Sendable {
                     try await body()
                 }
             }
+            var isLost: Bool = false
             while true {
-                var delay = Duration.seconds(1)
+                var (delay, isReading): (Duration, Bool) = (.seconds(1), true)
                 do {
                     try await call(within: LeaseClient.defaultTimeout) { report(try await store.read(lease.name)) }
-                    try await call(within: .seconds(600)) { try await store.watch(lease.name, onChange: report) }
+                    isReading = false
+                    if exchange(&isLost, with: false) { onContact(.regained) }
+                    // Only the next read shows whether a silent watch still works.
+                    try await call(within: .seconds(60)) { try await store.watch(lease.name, onChange: report) }
                 } catch let error where !error.endsWaitForStore {
+                    if isReading, !exchange(&isLost, with: true) { onContact(.lost(error.readableText)) }
                     delay = max(delay, error.requestedDelay ?? .zero)
                 }
                 try await ClientLoop.deadlines.sleep(for: delay)
@@ -117,12 +131,13 @@ package enum LeaseSource: Sendable {
 }
 
 extension LeaseStatus {
-    fileprivate init(_ lease: Lease, _ record: LeaseRecord?) {
-        self.init(lease)
+    fileprivate init(_ request: CheckRequest, _ record: LeaseRecord?) {
+        self.init(request.lease)
         guard let record, let holder = record.holder else { return }
-        (self.holder, self.instance, self.token, self.value, self.matches) = (
-            holder, record.instance, record.token, record.value, true
-        )
+        (self.holder, self.instance, self.token, self.value) = (holder, record.instance, record.token, record.value)
+        self.matches =
+            request.holder ?? holder == holder && request.instance ?? record.instance == record.instance
+            && request.token ?? record.token == record.token
     }
 }
 

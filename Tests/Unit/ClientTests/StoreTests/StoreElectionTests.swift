@@ -91,6 +91,26 @@ private struct BlockingStore: LeaseStore {
         await held.release()
     }
 
+    @Test("a check compares the recorded holder, and a watch reports an outage")
+    func reading() async throws {
+        let store = MemoryLeaseStore()
+        let source = LeaseSource.store(store)
+        let held = try await source.hold("job", slots: 1, as: Contender(holder: "a"), waiting: nil) { _ in }
+        let requests = [
+            CheckRequest("job", holder: "a", instance: held.instance, token: held.token), CheckRequest("other"),
+            CheckRequest("job", holder: "b"), CheckRequest("job", instance: "b"), CheckRequest("job", token: 1),
+        ]
+        #expect(try await source.check(requests).map(\.matches) == [true, false, false, false, false])
+        await held.release()
+        store.isCutOff = true
+        let regained = FirstResult<Void>()
+        async let _: Void = source.follow("job") { contact in
+            if contact == .regained { regained.complete(.success(())) } else { store.isCutOff = false }
+        } _: { _ in
+        }
+        try await regained.value()
+    }
+
     @Test("a guard extends and releases only the record of its own instance")
     func acting() async throws {
         let store = MemoryLeaseStore()
