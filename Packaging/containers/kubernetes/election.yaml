@@ -59,8 +59,14 @@ spec:
           args: [sh, -c, 'while true; do echo working with token $HOLDFAST_TOKEN; sleep 10; done']
           env:
             - {name: HOLDFAST_LEASE_STORE, value: kubernetes}
+          # A rollout stops at a pod that cannot read the Lease. Add no other probes, because a standby does not run the command.
+          startupProbe:
+            exec: {command: [/holdfast/holdfast, lease, check, report]}
+            periodSeconds: 2
+            timeoutSeconds: 10
+            failureThreshold: 60
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           volumeMounts: [{name: holdfast, mountPath: /holdfast, readOnly: true}]
       volumes: [{name: holdfast, emptyDir: {}}]
-  # A pod that lacks a permission exits at once. It must not count as available before that.
+  # A pod whose command is missing exits at once. It must not count as available before that.
   minReadySeconds: 5
