@@ -27,12 +27,14 @@ package enum GuardReport: Codable, Sendable {
     case late
     /// The guard may not send signals to this process, because it runs as another user. Reported only once.
     case protected(process: String)
+    /// The guard has killed this process; see `DeniedPrivileges`.
+    case denied(process: String)
     /// This process still runs after SIGKILL. Reported only once.
     case survivor(process: String)
     /// No process of the program is left.
     case ended(ProgramOutcome)
 
-    /// The text for the user if the report is about a process that the guard cannot end.
+    /// The text for the user if the report is about a process that the guard cannot end, or had to kill.
     ///
     /// - Parameter lease: the state of the program's leases, or nil if it has none.
     package func warning(lease: ProgramDeadlines.LeaseState?) -> String? {
@@ -42,6 +44,8 @@ package enum GuardReport: Codable, Sendable {
         case (.protected(let process), _):
             "cannot send signals to \(process), which runs as another user. The lease is extended until this process ends, "
                 + "but the process continues if the lease is lost. Run Holdfast as root or as that user to avoid this"
+        case (.denied(let process), _):
+            "killed \(process), which has run for ten seconds without its set-ID privileges: grant them with allow-new-privileges"
         case (.survivor(let process), nil): "\(process) cannot be killed"
         case (.survivor(let process), .held):
             "\(process) cannot be killed, so the lease is not released: end this process or power off the host, "
@@ -63,6 +67,8 @@ package struct ProgramOutcome: Codable, Sendable {
     /// Whether a deadline for stopping the program, which comes from its lease, passed while any of its processes still
     /// ran.
     package var isLate = false
+    /// Whether the guard has forbidden new privileges, which can be the cause of a failure.
+    package var isRestricted: Bool = false
     /// Set if the guard had to kill processes.
     package var kill: StopRules.Kill?
     /// The name of a process that was still running when the first one had ended by itself.
@@ -71,6 +77,11 @@ package struct ProgramOutcome: Codable, Sendable {
     package var error: String?
 
     package init(error: String? = nil) { self.error = error }
+
+    /// The advice after a failure of a restricted program, with the option as its user writes it.
+    package func adviceOnPrivileges(option: String) -> String? {
+        self.isRestricted ? "if it needs sudo, sendmail or a file capability, use \(option)" : nil
+    }
 
     /// The outcome of a program whose guard was killed, which `problem` describes. If the program had to stop for
     /// its lease, the cause is the guard's own `KillOrder`. The outcome is then the same as after a kill by the guard.

@@ -26,6 +26,8 @@ package struct GuardedProgram {
     /// Nil if the program has no deadlines.
     private var order: KillOrder?
     private var address: AddressKeeper?
+    /// Nil unless this guard has forbidden new privileges.
+    private var denied: DeniedPrivileges?
     private var hasKilledKnown = false
     private var hasReportedProtected = false
     /// Whether a process of the program has survived SIGKILL.
@@ -60,6 +62,7 @@ package struct GuardedProgram {
         let notifications = launch.usesNotifications ? NotifySocket() : nil
         var outcome = ProgramOutcome()
         var first: pid_t?
+        let isRestricted: Bool = launch.mustRestrictPrivileges
         if let deadlines = launch.deadlines, .sinceBoot() >= deadlines.stop {
             outcome.isLate = true
         } else if launch.usesNotifications, notifications == nil {
@@ -84,6 +87,7 @@ package struct GuardedProgram {
         }
         (self.firstProcess, self.supervisor, self.notifications) = (first, supervisor, notifications)
         self.rules = StopRules(launch.stopping, firstProcess: first, deadlines: launch.deadlines)
+        (self.outcome.isRestricted, self.denied) = (isRestricted, isRestricted ? DeniedPrivileges() : nil)
         self.known = launch.deadlines == nil ? nil : KnownProcesses()
         supervisor.send(GuardReport.started(first, notifySocket: notifications?.path))
     }
@@ -177,6 +181,10 @@ package struct GuardedProgram {
         if let processes = self.searchResult {
             self.cover(processes)
             self.reportProtected(in: processes)
+            for process in self.denied?.overdue(among: processes, now: .sinceBoot()) ?? [] {
+                kill(process.id, SIGKILL)
+                if self.canReport { self.supervisor.send(GuardReport.denied(process: process.description)) }
+            }
         }
 
         // If the supervisor is not reading the guard's reports, leave the program's sd_notify(3) messages unread,

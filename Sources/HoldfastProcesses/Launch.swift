@@ -78,6 +78,14 @@ package struct Launch: Codable, Sendable {
 
     package var executable: String { String(decoding: self.arguments[0], as: UTF8.self) }
 
+    /// Whether the guard must still set `no_new_privs`. Without `CAP_KILL`, it could not enforce a deadline once `sudo`
+    /// has changed the program's user.
+    var mustRestrictPrivileges: Bool {
+        guard self.deadlines != nil, !self.allowsNewPrivileges else { return false }
+        let status: ProcessStatus = .init(of: "self")
+        return !status.has(.kill) && status["NoNewPrivs"] != ["1"]
+    }
+
     /// Changes the guard's environment, and starts the first process.
     func start(notifySocket: String?, under order: KillOrder?) throws(LaunchError) -> pid_t {
         var user: Account?
@@ -97,8 +105,7 @@ package struct Launch: Codable, Sendable {
         // background jobs with SIGINT and SIGQUIT ignored.
         signal(self.stopping.signal, SIG_DFL)
         Self.makeNullInputWritable()
-        // Without `CAP_KILL`, the guard could not enforce a deadline once `sudo` has changed the program's user.
-        if self.deadlines != nil, !self.allowsNewPrivileges, !ProcessStatus(of: "self").has(.kill) {
+        if self.mustRestrictPrivileges {
             guard holdfast_forbid_new_privileges() else {
                 throw LaunchError("cannot set no_new_privs; allow prctl in the sandbox, or allow new privileges", errno)
             }

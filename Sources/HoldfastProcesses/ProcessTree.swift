@@ -15,6 +15,8 @@ package struct Descendant: CustomStringConvertible {
     package let isGuard: Bool
     /// The id of the descendant's parent. Nil if the current process is the parent.
     var parent: pid_t?
+    /// Its folder in `/proc`. Nil if that is hidden.
+    var folder: String?
 
     // Only a search with `inspectsShells` sets the following properties.
     var shell: Shell?
@@ -180,7 +182,8 @@ package struct ProcessTree: Sequence, IteratorProtocol {
             isChild: parent == self.folders[0],
             isZombie: status["State"].first?.first == "Z",
             isGuard: name == Self.leaseGuard && Self.program(of: folder) == Self.program(of: "thread-self"),
-            parent: self.ids[parent]
+            parent: self.ids[parent],
+            folder: folder
         )
         self.ids[folder] = id
         if let own = self.ownStart {

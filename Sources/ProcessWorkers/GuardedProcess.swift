@@ -31,7 +31,7 @@ final class GuardedProcess: Sendable {
             switch report {
             case .started(let id, let socket): (self.id, self.notifySocket) = (id, socket)
             case .late: self.isLate = true
-            case .protected, .survivor: break
+            case .protected, .denied, .survivor: break
             case .ended(let outcome): (self.outcome, self.isLate) = (outcome, outcome.isLate)
             case .notification(let text, let isFromFirst):
                 for message in ServiceMessage.parse(text) {
@@ -54,6 +54,7 @@ final class GuardedProcess: Sendable {
     let permits: Permits
     private let covered: ExternalWork
     private let executable: String
+    private let privilegesOption: String
     private let requests: MessageSocket
     private let log: ProgramLog
     /// Ends when the last process has ended and its output is logged. This task is never cancelled.
@@ -115,6 +116,7 @@ final class GuardedProcess: Sendable {
             Task(executorPreference: Engine.threads) { await reader.bytes(upTo: outputLimit ?? 0) }
         }
         let (state, setter) = Watched.make(State())
+        self.privilegesOption = program.isFromFile ? "allow-new-privileges" : "allowsNewPrivileges"
         (self.state, self.executable, self.permits, self.requests, self.log) = (
             state, program.name, permits, requests, log
         )
@@ -143,7 +145,7 @@ final class GuardedProcess: Sendable {
                 case .late:
                     log.enter(.stopping)
                     covered.isEnding()
-                case .protected: logger.warning("\(report.warning(lease: permits.state) ?? "")")
+                case .protected, .denied: logger.warning("\(report.warning(lease: permits.state) ?? "")")
                 case .survivor:
                     survivor.withLock { $0 = (report, nil) }
                     reportSurvivor()
@@ -274,10 +276,13 @@ final class GuardedProcess: Sendable {
     func error(_ status: Int32) -> ProgramError {
         let signal = (129..<160).contains(status) ? " (\(String(cString: strsignal(status - 128))))" : ""
         let output = self.log.lastLine.map { "; its last output: \(KnownSecrets.hide(in: $0).prefix(300))" } ?? ""
+        let advice: String? =
+            status == 0 ? nil : self.state.current.outcome?.adviceOnPrivileges(option: self.privilegesOption)
         return ProgramError(
             status: status,
             description:
-                "\(self.executable) ended with status \(status)\(signal)\(self.backgroundHint.map { " and \($0)" } ?? output)",
+                "\(self.executable) ended with status \(status)\(signal)\(self.backgroundHint.map { " and \($0)" } ?? output)"
+                + (advice.map { "; \($0)" } ?? ""),
             isEndOfBatch: status == 0 && self.state.current.outcome?.runTime ?? .zero >= .seconds(1)
         )
     }

@@ -84,7 +84,7 @@ struct CommandProbe: Sendable {
         while let reports = socket.receive(GuardReport.self) {
             for report in reports {
                 switch report {
-                case .started, .notification, .protected, .survivor: break
+                case .started, .notification, .protected, .denied, .survivor: break
                 case .ended(let outcome) where !outcome.isLate:
                     guard let status = outcome.termination?.exitStatus else { return outcome.error }
                     return status == 0 ? nil : "exit status \(status)"

@@ -101,8 +101,14 @@ extension LeaseRun {
             status.reason = outcome.error
         }
         if status.state != .lost, let kill { status.reason = (status.reason.map { "\($0); " } ?? "") + kill }
+        let hasFailed: Bool = self.hasFailed(status, lastStage)
         terminal?.restore(includingModes: status.state != .released)
         self.report(status)
+        if hasFailed, termination != .exited(0),
+            let advice = outcome.adviceOnPrivileges(option: "--allow-new-privileges")
+        {
+            Notices.print("the command has failed; \(advice)")
+        }
         if source.client == nil {
             // A slow store can need longer than a cluster. After the duration, the lease is free anyway.
             await held.release(within: min(contender.duration, .seconds(60)))
@@ -112,7 +118,7 @@ extension LeaseRun {
         } else {
             await held.release()
         }
-        await record?.serviceEnded(hasFailed: self.hasFailed(status, lastStage))
+        await record?.serviceEnded(hasFailed: hasFailed)
         return termination
     }
 

@@ -90,7 +90,7 @@ struct UnitReporter: Sendable {
         case .late, .ended:
             self.phase.withLock { $0 = .ending }
             self.notifier.notify(.watchdog, .status("giving up the lease"))
-        case .protected: break
+        case .protected, .denied: break
         case .survivor: self.notifier.notify(.status(report.warning(lease: nil) ?? ""))
         case .notification(let text, let isFromFirst):
             let keys = self.forwardedKeys(isFromFirst: isFromFirst)

@@ -228,4 +228,30 @@ import Testing
             }
         }
     }
+
+    @Test(
+        "a restricted program that fails or waits for its set-ID privileges names the option",
+        .enabled("needs root that may gain privileges") {
+            try getuid() == 0 && String(contentsOfFile: "/proc/self/status", encoding: .utf8).contains("NoNewPrivs:\t0")
+        }
+    )
+    func deniedPrivileges() async throws {
+        try await Shell.with { shell throws in
+            try await shell.expect(
+                """
+                weak='setpriv --bounding-set -kill,-setuid --inh-caps -kill,-setuid'
+                install -g 1 -m 2755 /bin/sleep drop
+                holdfast lease run root -- false 2>root || true
+                $weak holdfast lease run failed -- false 2>failed || true
+                echo 'mail: {command: ./drop 999; exit 7, job: true, lease: mail}' >holdfast.yaml
+                $weak holdfast-agent run mail --socket agent.socket 2>stack &
+                $weak holdfast lease run db -- sh -c './drop 999; echo went on' >run 2>&1
+                wait $! || true
+                """
+            )
+            #expect(shell.text("root") == "" && shell.text("failed").contains("use --allow-new-privileges"))
+            #expect(shell.text("run").contains("went on") && shell.text("stack").contains("use allow-new-privileges"))
+            for name in ["run", "stack"] { #expect(shell.text(name).contains("killed drop"), "\(name)") }
+        }
+    }
 }

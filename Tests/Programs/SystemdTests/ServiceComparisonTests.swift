@@ -31,4 +31,7 @@ struct ServiceComparisonTests {
         arguments: ["postgresql", "mariadb", "nginx", "unbound", "mosquitto", "celery"]
     )
     func daemon(name: String) async throws { try await self.run("daemons.py \(name)") }
+
+    @Test("Postfix and a server with a file capability name the option that they need", .onlyInSuite("daemons"))
+    func privileges() async throws { try await Container.run(Project.text("Tests/Programs/Services/privileges.sh")) }
 }
