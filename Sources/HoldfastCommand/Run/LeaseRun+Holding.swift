@@ -109,14 +109,15 @@ extension LeaseRun {
         {
             Notices.print("the command has failed; \(advice)")
         }
-        if source.client == nil {
-            // A slow store can need longer than a cluster. After the duration, the lease is free anyway.
+        var isStopping: Bool = unit?.hasAnnouncedStop.withLock { $0 } == true
+        if case .running(isStopping: true) = lastStage { isStopping = true }
+        switch (status.state == .lost, isStopping, source) {
+        // A slow store can need longer than a cluster. After the duration, the lease is free anyway.
+        case (false, _, .store), (true, false, .store):
             await held.release(within: min(contender.duration, .seconds(60)))
-        } else if status.state == .lost, case .running(isStopping: false) = lastStage {
-            // Leases do not expire during an outage, so the cluster still lists this process as the holder afterwards.
-            await held.release(within: contender.longestRelease)
-        } else {
-            await held.release()
+        // Leases do not expire during an outage, so the cluster still lists this process as the holder afterwards.
+        case (true, false, .cluster): await held.release(within: contender.longestRelease)
+        case (false, _, .cluster), (true, true, _): await held.release()
         }
         await record?.serviceEnded(hasFailed: hasFailed)
         return termination

@@ -41,6 +41,8 @@ struct UnitReporter: Sendable {
     private let awaitsProbe: Locked<Bool>
     private let phase = Locked(Phase.waiting)
     private let watchdogTime: Locked<Duration?>
+    /// Whether systemd was told that the unit is stopping.
+    let hasAnnouncedStop: Locked<Bool> = .init(false)
 
     /// Returns nil if no service manager expects messages from this process.
     ///
@@ -107,7 +109,8 @@ struct UnitReporter: Sendable {
     /// shell has started.
     private func forwardedKeys(isFromFirst: Bool) -> Set<String> {
         var keys = Self.commonKeys
-        if isFromFirst { keys.insert("STOPPING") }
+        // After `STOPPING=1`, systemd sends no signal. A run that has lost its lease needs one to stop trying to release it.
+        if isFromFirst, self.phase.withLock({ $0 }) != .ending { keys.insert("STOPPING") }
         if isFromFirst || self.notifier.watchdogTimeout != nil { keys.formUnion(Self.watchdogKeys) }
         if self.awaitsProbe.withLock({ $0 }) { keys.remove("READY") }
         return keys
@@ -123,6 +126,7 @@ struct UnitReporter: Sendable {
         switch (message, self.phase.withLock { $0 }) {
         case (.extendTimeout(let time), .starting(let limit)):
             self.phase.withLock { $0 = .starting(until: max(limit, .sinceBoot() + time)) }
+        case (.stopping, _): self.hasAnnouncedStop.withLock { $0 = true }
         case (.watchdogTime(let time), _):
             self.watchdogTime.withLock { $0 = time == .zero ? nil : max(time, .milliseconds(10)) }
         default: break
