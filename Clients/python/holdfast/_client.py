@@ -102,6 +102,7 @@ class Client(BaseClient):
     def elect(self, name: str, lead: Callable[[Lease], T], **options: Unpack[LeaseOptions]) -> T:
         """Calls `lead` whenever this program becomes the leader.
 
+        A revoke, or a request for a handover, counts as a loss at once.
         If `lead` returns or fails after a loss, the program becomes a candidate again.
         Otherwise the program resigns, and this method passes on the result or the error of `lead`.
         """
@@ -109,6 +110,7 @@ class Client(BaseClient):
             lease = None
             try:
                 with self.lease(name, **options) as lease:
+                    lease._end_when_requested()
                     result = lead(lease)
                     if inspect.iscoroutine(result) or inspect.isgenerator(result):
                         raise TypeError("lead must do its work before it returns: use AsyncClient for a coroutine")
@@ -169,6 +171,7 @@ class AsyncClient(BaseClient):
             lease = None
             try:
                 async with (lock := self.lease(name, **options)) as lease:
+                    lease._end_when_requested()
                     # In its own task, `lead` cannot change this task's count of cancellations.
                     return await lock._run_in_block(lead(lease))
             except Exception as error:

@@ -113,6 +113,9 @@ class Lease:
     def _is_released(self) -> bool:
         return bool(self._ends) and self._ends[0][1]
 
+    def _end_when_requested(self) -> None:
+        self.requested.subscribe(lambda: self._end(self._expiry_reason))
+
     def _next_check(self) -> float:
         """Returns the seconds until a timer should read `is_safe`. Timers stop while the machine is suspended."""
         return min(self.remaining - self._grace, 1)

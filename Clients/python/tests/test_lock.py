@@ -233,6 +233,25 @@ def test_a_holder_learns_of_a_request_for_a_hand_over(client, name):
     assert token.result() > lease.token
 
 
+@pytest.mark.parametrize("is_async", [False, True])
+def test_an_election_obeys_a_revoke_at_once_and_competes_again(cluster, client, name, is_async):
+    tokens = []
+
+    def begin(lease):
+        tokens.append(lease.token)
+        return len(tokens) == 1 and cluster.admin("lease", "revoke", name)
+
+    async def lead(lease):
+        if begin(lease):
+            await asyncio.Event().wait()
+
+    if is_async:
+        asyncio.run(holdfast.AsyncClient().elect(name, lead, duration=86400))
+    else:
+        client.elect(name, lambda lease: begin(lease) and lease.lost.wait(), duration=86400)
+    assert len(tokens) == 2 and tokens[0] < tokens[1]
+
+
 def test_claims_share_calls_and_a_forbidden_one_fails_alone(client, name, monkeypatch):
     methods, call, gate = [], Connection.call, threading.Event()
     monkeypatch.setattr(
