@@ -2,6 +2,8 @@ import asyncio
 import contextlib
 import os
 import sys
+import threading
+import weakref
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field
 from math import inf
@@ -14,7 +16,7 @@ from ._lease import Lease
 from ._nesting import enclosing_blocks, enter_block
 from ._runner import Claim, checked_timeout
 from ._state import ClientState
-from ._threads import Flag, T, call_on, can_wait, require_waiting
+from ._threads import Flag, T, call_on, can_wait, green_library, require_waiting
 
 
 @dataclass(eq=False)
@@ -22,6 +24,7 @@ class User:
     """A caller that holds a lock object or waits for it."""
 
     acquisition: Acquisition
+    caller: weakref.ref[object]
     turn: Flag = field(default_factory=Flag)
     cleanup: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
 
@@ -34,6 +37,8 @@ class BaseLock:
         # Both are stored by process id.
         self._queues: dict[int, list[User]] = {}
         self._holders: dict[int, User] = {}
+        # The callers whose last attempt has failed.
+        self._refused: weakref.WeakSet[object] = weakref.WeakSet()
 
     @property
     def lease(self) -> Lease:
@@ -59,7 +64,7 @@ class BaseLock:
             raise nesting_error(self._claim)
         acquisition = Acquisition(self._claim, self._state().sender, timeout, client=self._state)
         acquisition.task, acquisition.enclosing_blocks = task, enclosing
-        return User(acquisition)
+        return User(acquisition, weakref.ref(_caller(task)))
 
     def _enqueue(self, user: User) -> None:
         self._queues.setdefault(os.getpid(), []).append(user)
@@ -85,7 +90,13 @@ class BaseLock:
         if is_block:
             enter_block(user.acquisition)
         self._holders[os.getpid()] = user
+        self._refused.discard(_caller(user.acquisition.task))
         return lease
+
+    def _record_failure(self, user: User) -> None:
+        holder, caller = self._holders.get(os.getpid()), user.caller()
+        if caller is not None and not (holder and holder.caller() is caller):
+            self._refused.add(caller)
 
     def _holder(self) -> User | None:
         """Returns None in a forked child if its parent holds the lock."""
@@ -93,9 +104,15 @@ class BaseLock:
             raise RuntimeError("the lock is not acquired")
         return self._holders.get(os.getpid())
 
-    def _require_no_block(self) -> None:
-        if (user := self._holder()) and user.acquisition.is_in_block:
+    def _require_right_to_release(self, task: asyncio.Task[object] | None = None) -> None:
+        if not (user := self._holder()):
+            return
+        if user.acquisition.is_in_block:
             raise RuntimeError("a `with` block holds this lock, and releases it at its end")
+        # `asyncio.wait_for` can acquire the lock for the caller in a task of its own.
+        is_delegated = user.acquisition.task and user.acquisition.task.done()
+        if _caller(task) in self._refused and not is_delegated:
+            raise RuntimeError("your last `acquire` has failed, so another caller holds this lock: do not release it")
 
     def _leave(self, user: User, error: type[BaseException] | None, keeps_lease: bool = False) -> bool:
         """Starts the release, and returns whether the caller can wait for it."""
@@ -141,8 +158,11 @@ class Lock(BaseLock):
         return True
 
     def release(self) -> None:
-        """Releases the lease. Then raises `LeaseLostError` if it was lost before. Any thread can call this."""
-        self._require_no_block()
+        """Releases the lease. Then raises `LeaseLostError` if it was lost before.
+
+        Any thread can call this, unless its own last `acquire` has failed.
+        """
+        self._require_right_to_release()
         self.__exit__(None)
 
     def __enter__(self) -> Lease:
@@ -163,6 +183,7 @@ class Lock(BaseLock):
             user.acquisition.acquired.wait()
             return self._accept(user, is_block)
         except BaseException as error:
+            self._record_failure(user)
             self._release(user, type(error))
             raise
 
@@ -185,7 +206,7 @@ class AsyncLock(BaseLock):
 
     async def release(self) -> None:
         """Like `Lock.release`."""
-        self._require_no_block()
+        self._require_right_to_release(asyncio.current_task())
         await self.__aexit__(None, None, None)
 
     async def __aenter__(self) -> Lease:
@@ -220,6 +241,7 @@ class AsyncLock(BaseLock):
             await user.acquisition.acquired.wait_async()
             return self._accept(user, is_block)
         except BaseException as error:
+            self._record_failure(user)
             await self._release(user, type(error))
             raise
 
@@ -227,6 +249,11 @@ class AsyncLock(BaseLock):
         if self._leave(user, error):
             await user.acquisition.ended.wait_async(user.acquisition.release_timeout)
             user.acquisition.warn_unless_released()
+
+
+def _caller(task: asyncio.Task[object] | None) -> object:
+    """Returns the task, the greenlet or the thread that makes a call."""
+    return task or (sys.modules["greenlet"].getcurrent() if green_library() else threading.current_thread())
 
 
 @contextlib.contextmanager

@@ -37,6 +37,32 @@ def test_a_lock_can_be_used_again_and_released_by_another_thread(client, name):
         lock.release()
 
 
+def test_a_caller_whose_acquire_has_failed_cannot_release_a_shared_lock(client, name):
+    lock = client.lease(name)
+    with ThreadPoolExecutor(1) as other:
+        assert lock.acquire() and not lock.acquire(blocking=False)
+        assert not other.submit(lock.acquire, blocking=False).result()
+        with pytest.raises(RuntimeError, match="last `acquire` has failed"):
+            other.submit(lock.release).result()
+        assert lock.lease.is_safe
+        lock.release()
+        assert other.submit(lock.acquire).result()
+        other.submit(lock.release).result()
+
+    async def run():
+        async def intrude():
+            assert not await shared.acquire(blocking=False)
+            await shared.release()
+
+        shared = holdfast.AsyncClient().lease(name)
+        await shared.acquire()
+        with pytest.raises(RuntimeError, match="last `acquire` has failed"):
+            await asyncio.create_task(intrude())
+        await shared.release()
+
+    asyncio.run(run())
+
+
 def test_a_block_inside_another_for_the_same_lease_raises_an_error(cluster, client, name):
     lock = client.lease(name)
     with holdfast.Client(cluster.file_with({"model": "controller"})) as other, lock as outer:
