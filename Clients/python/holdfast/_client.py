@@ -96,7 +96,7 @@ class Client(BaseClient):
 
     def claim(self, name: str, **options: Unpack[LeaseOptions]) -> int | None:
         """Takes a lease for `duration`, even if the program ends. Returns its token, or None if it has a holder."""
-        lock = self.lease(name, **options)
+        lock = self.lease(name, **_for_claim(options))
         return lock._keep_until_expiry() if lock.acquire("timeout" in options) else None
 
     def elect(self, name: str, lead: Callable[[Lease], T], **options: Unpack[LeaseOptions]) -> T:
@@ -161,7 +161,7 @@ class AsyncClient(BaseClient):
 
     async def claim(self, name: str, **options: Unpack[LeaseOptions]) -> int | None:
         """Like `Client.claim`."""
-        lock = self.lease(name, **options)
+        lock = self.lease(name, **_for_claim(options))
         return lock._keep_until_expiry() if await lock.acquire("timeout" in options) else None
 
     async def elect(self, name: str, lead: Callable[[Lease], Awaitable[T]], **options: Unpack[LeaseOptions]) -> T:
@@ -193,6 +193,12 @@ class AsyncClient(BaseClient):
     async def list(self, prefix: str = "", *, namespace: str = "lease", timeout: float = 30) -> dict[str, LeaseStatus]:
         """Like `Client.list`."""
         return await _async_result(self._state.leases(texts(prefix=prefix or None, namespace=namespace), timeout))
+
+
+def _for_claim(options: LeaseOptions) -> LeaseOptions:
+    if "timeout" in options and options.get("duration") is None:
+        raise TypeError("`timeout` only limits the wait: also pass `duration`, the seconds for which the lease is held")
+    return options
 
 
 def _result(read: Outcome[T]) -> T:

@@ -278,6 +278,12 @@ def test_an_election_obeys_a_revoke_at_once_and_competes_again(cluster, client, 
     assert len(tokens) == 2 and tokens[0] < tokens[1]
 
 
+def test_a_timeout_does_not_pass_for_the_duration_of_a_claim(client, name):
+    with pytest.raises(TypeError, match="also pass `duration`"):
+        client.claim(name, timeout=600)
+    assert client.claim(name, timeout=600, duration=2)
+
+
 def test_claims_share_calls_and_a_forbidden_one_fails_alone(client, name, monkeypatch):
     methods, call, gate = [], Connection.call, threading.Event()
     monkeypatch.setattr(
@@ -290,7 +296,8 @@ def test_claims_share_calls_and_a_forbidden_one_fails_alone(client, name, monkey
         own = holdfast.AsyncClient()
         # The client's thread continues when all claims are waiting for it.
         own._state._loop.call_soon_threadsafe(gate.wait)
-        claims = [own.claim(f"{name}{number}", holder="app" if number else "bob", timeout=60) for number in range(1100)]
+        times = {"timeout": 60, "duration": 30}
+        claims = [own.claim(f"{name}{number}", holder="app" if number else "bob", **times) for number in range(1100)]
         results = asyncio.gather(*claims, return_exceptions=True)
         asyncio.get_running_loop().call_soon(gate.set)
         assert isinstance((await results)[0], holdfast.RequestError)
