@@ -135,7 +135,7 @@ struct StoreHolding: Sendable {
         case .release: self.beginRelease(now: now)
         }
         if let pending = self.pending, pending.sent + pending.limit <= now {
-            self.expect(requestsToTake: self.patience)
+            self.expect(requestsToTake: max(self.patience, pending.limit))
             self.receive(.failed("the store has not answered within \(pending.limit)", retryAfter: nil), now: now)
         }
         self.proceed(now: now, unixTime: unixTime)
@@ -248,7 +248,10 @@ struct StoreHolding: Sendable {
 
     private mutating func send(_ record: LeaseRecord?, now: Uptime) {
         self.requestCount += 1
-        self.pending = (self.requestCount, now, self.fitted(self.patience, now: now), record)
+        // A holder gives up on a request later, because each repetition also needs a read, and uses up its time.
+        var limit: Duration = self.patience
+        if case .owning = self.phase, self.heldToken != nil { limit = max(limit, .seconds(10)) }
+        self.pending = (self.requestCount, now, self.fitted(limit, now: now), record)
         self.actions.append(record.map { .write(request: self.requestCount, $0) } ?? .read(request: self.requestCount))
     }
 

@@ -77,20 +77,23 @@ import Testing
         #expect(self.starts == [15, 35])
     }
 
-    @Test("a contender gets and keeps its lease whenever the store answers within a fifth of the time for an extension")
+    @Test("a contender gets and keeps its lease whenever the store answers in time")
     func slowStore() async throws {
         try await eachSeed(count: 50) { seed in
             var world = StoreWorld(seed: seed)
             let seconds = [15, 30, 120, 300].randomElement(using: &world.random) ?? 15
             let terms = HoldingTerms(duration: .seconds(seconds))
-            let slowest = (safeTime(ofGranted: terms.duration) - terms.grace - terms.renewAfter) / 5
-            world.writeTime = slowest
+            let window = safeTime(ofGranted: terms.duration) - terms.grace - terms.renewAfter
+            let slowest = max(terms.duration / 10, min(window / 2, .seconds(10)) * 0.95)
+            world.writeTime = terms.duration / 10
             let holder = world.add(seconds: seconds)
             world.run(for: terms.duration * 3)
             for _ in 1...20 {
-                world.writeTime = .zero
+                (world.readTime, world.writeTime) = (.zero, .zero)
                 switch Int.random(in: 0..<4, using: &world.random) {
-                case 0: world.writeTime = slowest * world.random.nextUnit()
+                case 0:
+                    world.writeTime = slowest * world.random.nextUnit()
+                    world.readTime = world.writeTime
                 case 1: world.refusals = [.seconds(32), .seconds(16) * world.random.nextUnit()]
                 case 2: world.refusals = [nil]
                 default: world.touch()

@@ -33,7 +33,8 @@ struct StoreWorld {
     var endsWatches = false
     /// Whether the store tells a holder's writes from others, as Kubernetes does.
     var hasSignsOfLife = false
-    /// How long the store takes for each write.
+    /// How long the store takes for each read and each write.
+    var readTime = Duration.zero
     var writeTime = Duration.zero
     /// What happens to the next requests: each is refused with this `Retry-After`, or lost with its connection if nil.
     var refusals: [Duration?] = []
@@ -202,7 +203,7 @@ struct StoreWorld {
         case .read(let request):
             self.requestCount += 1
             self.contenders[index].request = request
-            self.send(.arrives(index, request: request, nil))
+            self.send(.arrives(index, request: request, nil), after: self.readTime)
         case .write(let request, let record):
             self.requestCount += 1
             self.contenders[index].request = request
