@@ -159,7 +159,7 @@ let package = Package(
         cLibrary("HoldfastCAgent"),
         cLibrary("HoldfastCCrash"),
         cLibrary("HoldfastCDashboard"),
-        cLibrary("HoldfastCFileIdentity"),
+        cLibrary("HoldfastCFiles"),
         cLibrary("HoldfastCProcess"),
         cLibrary("HoldfastCWorkerGuard"),
 
@@ -188,18 +188,18 @@ let package = Package(
         library("HoldfastHolding", [deque]),
 
         // The client
-        library("HoldfastClient", ["HoldfastExternalPrograms", "HoldfastHolding", "HoldfastRPC"]),
+        library("HoldfastClient", ["HoldfastCFiles", "HoldfastExternalPrograms", "HoldfastHolding", "HoldfastRPC"]),
         library("HoldfastLeadership", ["HoldfastClient", "ProcessWorkers"]),
 
         // The controller
         library(
             "HoldfastController",
-            ["DependencyEngine", "HoldfastCDashboard", "HoldfastCFileIdentity", "HoldfastLeases", "HoldfastRPC"]
+            ["DependencyEngine", "HoldfastCDashboard", "HoldfastCFiles", "HoldfastLeases", "HoldfastRPC"]
                 + ["HoldfastCOpenSSL", "HoldfastCSQLite", "HoldfastCZlib"].map(forController)
         ).excluding("Dashboard/Page"),
         library("HoldfastManifolds", in: "manifolds", ["HoldfastController"]).excluding("README.md"),
         library("ControllerServices", ["DependencyEngine"]),
-        library("EnginePlugins", ["DependencyEngine", forController("HoldfastCElf")]),
+        library("EnginePlugins", ["DependencyEngine", "HoldfastCFiles", forController("HoldfastCElf")]),
 
         // Programs. The static program contains both libraries.
         library("HoldfastCommand", ["HoldfastClient", "HoldfastCommandLine", "HoldfastProcesses"]),

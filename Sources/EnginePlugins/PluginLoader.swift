@@ -1,6 +1,7 @@
 package import DependencyEngine
 import Glibc
 import HoldfastCCrash
+import HoldfastCFiles
 import HoldfastUtilities
 package import Logging
 
@@ -43,11 +44,7 @@ package struct PluginLoader: Sendable {
     private func open(_ bytes: [UInt8], named name: String, checksum: UInt64) throws(SharedObjectError) -> SharedObject
     {
         // The copy is a file in memory, which can be loaded even if all writable file systems forbid executing code.
-        // `memfd_create` is looked up by name, because Swift's module of the C library does not declare it.
-        typealias Function = @convention(c) (UnsafePointer<CChar>, UInt32) -> Int32
-        let closeOnExec: UInt32 = 1
-        let descriptor =
-            dlsym(nil, "memfd_create").map { unsafeBitCast($0, to: Function.self)(name, closeOnExec) } ?? -1
+        let descriptor = holdfast_memory_file(name)
         var isLoaded = false
         // Keep the descriptor open after a successful load. The system identifies loaded objects by path, and this path
         // contains the descriptor's number, so the number must not be reused.

@@ -1,5 +1,5 @@
 import FoundationEssentials
-import HoldfastCFileIdentity
+import HoldfastCFiles
 import HoldfastConsensus
 
 /// The inode and creation time of a Raft log's file, with which a controller detects that it was started from a copy.

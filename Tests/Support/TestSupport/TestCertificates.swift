@@ -32,6 +32,36 @@ package enum TestCertificates {
         -----END CERTIFICATE-----
         """
 
+    /// A CA that another one has issued.
+    package static let intermediateAuthority = """
+        -----BEGIN CERTIFICATE-----
+        MIIBhjCCAS2gAwIBAgIUQBsNdDZjjscKIiIOCUugEjgORT0wCgYIKoZIzj0EAwIw
+        FDESMBAGA1UEAwwJVGVzdCByb290MCAXDTI3MDEwOTA4NTAwNloYDzIxMjYxMjE2
+        MDg1MDA2WjAcMRowGAYDVQQDDBFUZXN0IGludGVybWVkaWF0ZTBZMBMGByqGSM49
+        AgEGCCqGSM49AwEHA0IABCkhg+3aHW5JjmDQb3FkrZI8qah6oJARuqh0NF5hSdFC
+        cnX3C0wJiqsw1O2+Dj5E9cOiFtvuCfHzsAheEe32IMejUzBRMB0GA1UdDgQWBBT3
+        Kep55s1OCpwC+QMC2VuncSzAyTAfBgNVHSMEGDAWgBTywyeoqKNtmX08En1RBtoo
+        4c5WtTAPBgNVHRMBAf8EBTADAQH/MAoGCCqGSM49BAMCA0cAMEQCIG5M9JSLagjA
+        CvXoG2YcbPd+8oYEoGGvjQEOIREb2tKFAiBlz7ZBgU4GNReULo4ebG7jhBGloB0f
+        TWB2/NFtFiKffQ==
+        -----END CERTIFICATE-----
+        """
+
+    /// A certificate from `intermediateAuthority` for 127.0.0.1, with the key `controllerKey`.
+    package static let belowIntermediate = """
+        -----BEGIN CERTIFICATE-----
+        MIIBmTCCAUCgAwIBAgIUbw2MWJ+6SStcWZFMGU/r6eB4ymkwCgYIKoZIzj0EAwIw
+        HDEaMBgGA1UEAwwRVGVzdCBpbnRlcm1lZGlhdGUwIBcNMjcwMTA5MDg1MDA3WhgP
+        MjEyNjEyMTYwODUwMDdaMBExDzANBgNVBAMMBnNlcnZlcjBZMBMGByqGSM49AgEG
+        CCqGSM49AwEHA0IABKV8xdbVdfAbod7rkQylsRui9kleRWXBaSdsM14nwl3F0iOK
+        gWYFN2rMPFmcznm3OoCcVmqEM5doDEmTophyGV+jaTBnMB0GA1UdDgQWBBQ5b+J7
+        uwG/lI6Ej9vWCFon1H+tbzAfBgNVHSMEGDAWgBT3Kep55s1OCpwC+QMC2VuncSzA
+        yTAJBgNVHRMEAjAAMBoGA1UdEQQTMBGHBH8AAAGCCWxvY2FsaG9zdDAKBggqhkjO
+        PQQDAgNHADBEAiBK1h8g/jwgo2re4S7IBq5OxDNe8+r3mfDypJp3MQ9WGQIgCOfI
+        c1gm47fp4Va/y6dcArG405nk+6AuA0Kr2mZIB2k=
+        -----END CERTIFICATE-----
+        """
+
     /// The key of `controller`.
     package static let controllerKey = """
         -----BEGIN PRIVATE KEY-----

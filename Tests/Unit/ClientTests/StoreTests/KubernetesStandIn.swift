@@ -53,6 +53,7 @@ final class KubernetesStandIn: Sendable {
     /// Calls `body` with a running stand-in, and a store that trusts `authority`.
     static func with(
         authority: String = TestCertificates.authority,
+        certificate: String = TestCertificates.controller,
         _ body: (KubernetesStandIn, KubernetesLeaseStore) async throws -> Void
     ) async throws {
         let standIn = KubernetesStandIn()
@@ -63,7 +64,7 @@ final class KubernetesStandIn: Sendable {
         }
         let tls = try NIOSSLContext(
             configuration: .makeServerConfiguration(
-                certificateChain: NIOSSLCertificate.fromPEMBytes(Array(TestCertificates.controller.utf8)).map {
+                certificateChain: NIOSSLCertificate.fromPEMBytes(Array(certificate.utf8)).map {
                     .certificate($0)
                 },
                 privateKey: .privateKey(

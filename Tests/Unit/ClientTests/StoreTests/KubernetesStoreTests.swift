@@ -101,11 +101,12 @@ import Testing
         }
     }
 
-    @Test("each certificate in the file is trusted, even if it is no root")
+    @Test("each authority in the file is trusted, even if it is no root")
     func partialChain() async throws {
-        let bundle =
-            String(repeating: TestCertificates.foreignAuthority + "\n", count: 200) + TestCertificates.controller
-        try await KubernetesStandIn.with(authority: bundle) { _, store in
+        let bundle = TestCertificates.foreignAuthority + "\n" + TestCertificates.intermediateAuthority
+        try await KubernetesStandIn.with(authority: bundle, certificate: TestCertificates.belowIntermediate) {
+            _,
+            store in
             let record = try await store.read("job")
             #expect(record == nil)
         }

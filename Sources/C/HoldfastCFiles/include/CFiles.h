@@ -1,5 +1,5 @@
-#ifndef CFILEIDENTITY_H
-#define CFILEIDENTITY_H
+#ifndef CFILES_H
+#define CFILES_H
 
 #include <stdint.h>
 
@@ -8,5 +8,8 @@
  * store it. Returns 0, or -1 and errno. Swift's module for the C library does not declare statx.
  */
 int holdfast_file_identity(const char *path, uint64_t *inode, uint64_t *birth);
+
+/* Creates a file in memory, and returns its descriptor, or -1 and errno. That module does not declare memfd_create either. */
+int holdfast_memory_file(const char *name);
 
 #endif

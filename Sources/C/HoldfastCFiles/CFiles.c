@@ -1,7 +1,8 @@
 #define _GNU_SOURCE
-#include "CFileIdentity.h"
+#include "CFiles.h"
 
 #include <fcntl.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 
 int holdfast_file_identity(const char *path, uint64_t *inode, uint64_t *birth) {
@@ -11,3 +12,5 @@ int holdfast_file_identity(const char *path, uint64_t *inode, uint64_t *birth) {
     *birth = status.stx_mask & STATX_BTIME ? (uint64_t)status.stx_btime.tv_sec * 1000000000 + status.stx_btime.tv_nsec : 0;
     return 0;
 }
+
+int holdfast_memory_file(const char *name) { return memfd_create(name, MFD_CLOEXEC); }
