@@ -14,6 +14,8 @@
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -213,3 +215,12 @@ pid_t holdfast_fork(void) { return fork(); }
 const char *holdfast_signal_name(int number) { return sigabbrev_np(number); }
 
 int holdfast_realtime_signal(int offset) { return offset >= 0 && offset <= SIGRTMAX - SIGRTMIN ? SIGRTMIN + offset : -1; }
+
+bool holdfast_would_change_ids(const char *path) {
+    struct statx file;
+    if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_MODE | STATX_UID | STATX_GID, &file) != 0) return false;
+    bool sets_user = (file.stx_mode & S_ISUID) && file.stx_uid != geteuid();
+    bool sets_group = (file.stx_mode & S_ISGID) && (file.stx_mode & S_IXGRP) && file.stx_gid != getegid();
+    struct statvfs mount;
+    return (sets_user || sets_group) && statvfs(path, &mount) == 0 && !(mount.f_flag & ST_NOSUID);
+}

@@ -28,6 +28,9 @@ void holdfast_adopt_orphans(void);
 /* Sets no_new_privs for the calling thread and all processes that it starts. Returns false and sets errno after a failure. */
 bool holdfast_forbid_new_privileges(void);
 
+/* Whether this executable has a set-ID bit that would change the ids of the caller. For other files, it asks no file server. */
+bool holdfast_would_change_ids(const char *path);
+
 /* Sets the name that ps and pkill use for the caller. */
 void holdfast_set_name(const char *name);
 
