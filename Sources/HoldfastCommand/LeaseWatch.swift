@@ -106,13 +106,31 @@ struct Watch: ClusterCommand {
         }
         // As with a cluster, fail if the lease cannot be read at first.
         _ = try await source.check([CheckRequest(lease)])
-        try await source.follow(lease) {
-            try? self.print($0, cursor: nil)
-        } _: { status in
-            let (kind, text) = status.holder == nil ? ("free", "no recorded holder") : ("held", "recorded holder")
-            try? self.print(kind, text, lease, status.holder, status.token, status.value, cursor: Self.incompleteState)
-        }
+        let (lines, queue) = AsyncThrowingStream.makeStream(of: (@Sendable () throws -> Void).self)
+        async let _: Void = {
+            do {
+                try await source.follow(lease) { contact in
+                    queue.yield { try self.print(contact, cursor: nil) }
+                } _: { status in
+                    queue.yield { try self.print(recorded: status) }
+                }
+            } catch { queue.finish(throwing: error) }
+        }()
+        for try await printLine in lines { try printLine() }
         return ExitStatus.success
+    }
+
+    private func print(recorded status: LeaseStatus) throws {
+        let (kind, text) = status.holder == nil ? ("free", "no recorded holder") : ("held", "recorded holder")
+        try self.print(
+            kind,
+            text,
+            status.lease,
+            status.holder,
+            status.token,
+            status.value,
+            cursor: Self.incompleteState
+        )
     }
 
     /// Reads the selected leases. The returned cursor marks the moment before the first page was read.

@@ -200,7 +200,8 @@ public final class KubernetesLeaseStore: LeaseStore {
         var error =
             switch response.status {
             // Admission also answers 403, for example while the namespace is being deleted.
-            case .forbidden where message?.contains(" cannot \(verb) ") == false: LeaseClientError(.unreachable, text)
+            case .forbidden where message?.contains(" cannot \(verb) ") == false:
+                LeaseClientError(hasWorked ? .unreachable : .unauthorized, text)
             case .forbidden:
                 LeaseClientError(
                     hasWorked ? .unreachable : .unauthorized,

@@ -115,9 +115,16 @@ package enum LeaseSource: Sendable {
             while true {
                 var (delay, isReading): (Duration, Bool) = (.seconds(1), true)
                 do {
-                    try await call(within: LeaseClient.defaultTimeout) { report(try await store.read(lease.name)) }
+                    let record: Locked<LeaseRecord??> = .init(nil)
+                    try await call(within: LeaseClient.defaultTimeout) {
+                        let current: LeaseRecord? = try await store.read(lease.name)
+                        record.withLock { $0 = .some(current) }
+                    }
                     isReading = false
-                    if exchange(&isLost, with: false) { onContact(.regained) }
+                    if let current = record.withLock({ $0 }) {
+                        if exchange(&isLost, with: false) { onContact(.regained) }
+                        report(current)
+                    }
                     // Only the next read shows whether a silent watch still works.
                     try await call(within: .seconds(60)) { try await store.watch(lease.name, onChange: report) }
                 } catch let error where !error.endsWaitForStore {

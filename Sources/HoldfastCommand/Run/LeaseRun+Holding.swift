@@ -109,15 +109,17 @@ extension LeaseRun {
         {
             Notices.print("the command has failed; \(advice)")
         }
-        var isStopping: Bool = unit?.hasAnnouncedStop.withLock { $0 } == true
-        if case .running(isStopping: true) = lastStage { isStopping = true }
-        switch (status.state == .lost, isStopping, source) {
-        // A slow store can need longer than a cluster. After the duration, the lease is free anyway.
-        case (false, _, .store), (true, false, .store):
+        // Only a signal ends a long attempt to release. systemd sends none after `STOPPING=1`, or after an earlier one.
+        var mayWait: Bool = unit?.hasAnnouncedStop.withLock { $0 } != true
+        if status.state == .lost, case .running(isStopping: true) = lastStage { mayWait = false }
+        if mayWait, source.client == nil {
+            // A slow store can need longer than a cluster. After the duration, the lease is free anyway.
             await held.release(within: min(contender.duration, .seconds(60)))
-        // Leases do not expire during an outage, so the cluster still lists this process as the holder afterwards.
-        case (true, false, .cluster): await held.release(within: contender.longestRelease)
-        case (false, _, .cluster), (true, true, _): await held.release()
+        } else if mayWait, status.state == .lost {
+            // Leases do not expire during an outage, so the cluster still lists this process as the holder afterwards.
+            await held.release(within: contender.longestRelease)
+        } else {
+            await held.release()
         }
         await record?.serviceEnded(hasFailed: hasFailed)
         return termination
