@@ -83,8 +83,8 @@ public struct Contender: Sendable, Hashable {
     case pinned(to: String)
     /// The cluster cannot be reached, or cannot grant leases at present. The text describes the problem.
     case unavailable(String)
-    /// A `LeaseStore` had no record of the lease, or one that no holder has released. It may have been deleted or edited
-    /// while a holder works, so this contender waits this long.
+    /// A `LeaseStore` had no record of the lease, or one that no holder has released. It may have been deleted or
+    /// edited while a holder works, so this contender waits this long.
     case missingRecord(wait: Duration)
 
     /// The reason as a text for users.

@@ -109,7 +109,7 @@ struct UnitReporter: Sendable {
     /// shell has started.
     private func forwardedKeys(isFromFirst: Bool) -> Set<String> {
         var keys = Self.commonKeys
-        // After `STOPPING=1`, systemd sends no signal. A run that has lost its lease needs one to stop trying to release it.
+        // After `STOPPING=1`, systemd sends no signal. A run that has lost its lease needs one to end its wait.
         if isFromFirst, self.phase.withLock({ $0 }) != .ending { keys.insert("STOPPING") }
         if isFromFirst || self.notifier.watchdogTimeout != nil { keys.formUnion(Self.watchdogKeys) }
         if self.awaitsProbe.withLock({ $0 }) { keys.remove("READY") }
