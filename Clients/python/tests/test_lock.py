@@ -247,7 +247,7 @@ def test_a_waiter_gets_the_slot_that_becomes_free(cluster, client, name):
     wait_for("a candidate", lambda: "1 waiting" in cluster.admin("lease", "check", f"{name}#2"))
     locks[1].release()
     assert third.result() and locks[2].lease.name == f"{name}#2"
-    locks[2].release()
+    ThreadPoolExecutor().submit(locks[2].release).result()
     locks[0].release()
     assert client.list(name) == {}
 
