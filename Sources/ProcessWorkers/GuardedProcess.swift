@@ -273,11 +273,13 @@ final class GuardedProcess: Sendable {
         shutdown(self.requests.descriptor, Int32(SHUT_WR))
     }
 
+    /// What to add to the report of a failure if the program could not gain privileges.
+    var adviceOnPrivileges: String? { self.state.current.outcome?.adviceOnPrivileges(option: self.privilegesOption) }
+
     func error(_ status: Int32) -> ProgramError {
         let signal = (129..<160).contains(status) ? " (\(String(cString: strsignal(status - 128))))" : ""
         let output = self.log.lastLine.map { "; its last output: \(KnownSecrets.hide(in: $0).prefix(300))" } ?? ""
-        let advice: String? =
-            status == 0 ? nil : self.state.current.outcome?.adviceOnPrivileges(option: self.privilegesOption)
+        let advice: String? = status == 0 ? nil : self.adviceOnPrivileges
         return ProgramError(
             status: status,
             description:

@@ -122,6 +122,9 @@ struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
             context.logger.warning("it has \(hint)")
         }
         if let onExit = self.program.onExit, !context.stop.isDraining {
+            if status != 0, let advice = process.adviceOnPrivileges {
+                context.logger.warning("it has failed; \(advice)")
+            }
             try onExit(status)
             return await context.stop.wait()
         }
