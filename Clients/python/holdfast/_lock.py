@@ -4,7 +4,7 @@ import os
 import sys
 import threading
 import weakref
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from dataclasses import dataclass, field
 from math import inf
 from types import TracebackType
@@ -57,14 +57,21 @@ class BaseLock:
             return 0
         return self._claim.timeout if timeout is None or timeout == -1 else checked_timeout(timeout)
 
-    def _new_user(self, timeout: float, task: asyncio.Task[object] | None = None) -> User:
+    def _begin_attempt(self) -> object:
+        """Returns the caller. Unless it holds the lock, it counts as refused until its attempt has succeeded."""
+        caller, holder = _caller(), self._holders.get(os.getpid())
+        if not (holder and holder.caller() is caller):
+            self._refused.add(caller)
+        return caller
+
+    def _new_user(self, caller: object, timeout: float, task: asyncio.Task[object] | None = None) -> User:
         require_waiting()
         enclosing = enclosing_blocks(task) if timeout == inf else tuple
         if (holder := self._holders.get(os.getpid())) and holder.acquisition in enclosing():
             raise nesting_error(self._claim)
         acquisition = Acquisition(self._claim, self._state().sender, timeout, client=self._state)
         acquisition.task, acquisition.enclosing_blocks = task, enclosing
-        return User(acquisition, weakref.ref(_caller(task)))
+        return User(acquisition, weakref.ref(caller))
 
     def _enqueue(self, user: User) -> None:
         self._queues.setdefault(os.getpid(), []).append(user)
@@ -83,20 +90,15 @@ class BaseLock:
             raise LeaseHeldError(f"another caller in this process uses this lock for {self._claim.slots[0]}")
         self._state().add(user.acquisition, starts=True)
 
-    def _accept(self, user: User, is_block: bool) -> Lease:
+    def _accept(self, user: User, caller: object, is_block: bool) -> Lease:
         lease = user.acquisition.acquired.get()
         lease.check()
         user.acquisition.is_in_block = is_block
         if is_block:
             enter_block(user.acquisition)
         self._holders[os.getpid()] = user
-        self._refused.discard(_caller(user.acquisition.task))
+        self._refused.discard(caller)
         return lease
-
-    def _record_failure(self, user: User) -> None:
-        holder, caller = self._holders.get(os.getpid()), user.caller()
-        if caller is not None and not (holder and holder.caller() is caller):
-            self._refused.add(caller)
 
     def _holder(self) -> User | None:
         """Returns None in a forked child if its parent holds the lock."""
@@ -104,14 +106,12 @@ class BaseLock:
             raise RuntimeError("the lock is not acquired")
         return self._holders.get(os.getpid())
 
-    def _require_right_to_release(self, task: asyncio.Task[object] | None = None) -> None:
+    def _require_right_to_release(self, caller: object) -> None:
         if not (user := self._holder()):
             return
         if user.acquisition.is_in_block:
             raise RuntimeError("a `with` block holds this lock, and releases it at its end")
-        # `asyncio.wait_for` can acquire the lock for the caller in a task of its own.
-        is_delegated = user.acquisition.task and user.acquisition.task.done()
-        if _caller(task) in self._refused and not is_delegated:
+        if caller in self._refused:
             raise RuntimeError("your last `acquire` has failed, so another caller holds this lock: do not release it")
 
     def _leave(self, user: User, error: type[BaseException] | None, keeps_lease: bool = False) -> bool:
@@ -152,7 +152,7 @@ class Lock(BaseLock):
         Raises `UnavailableError` if the cluster could not serve in that time.
         """
         try:
-            self._acquire(self._timeout(blocking, timeout))
+            self._acquire(self._begin_attempt(), self._timeout(blocking, timeout))
         except LeaseHeldError:
             return False
         return True
@@ -162,11 +162,11 @@ class Lock(BaseLock):
 
         Any thread can call this, unless its own last `acquire` has failed.
         """
-        self._require_right_to_release()
+        self._require_right_to_release(_caller())
         self.__exit__(None)
 
     def __enter__(self) -> Lease:
-        return self._acquire(self._claim.timeout, is_block=True)
+        return self._acquire(self._begin_attempt(), self._claim.timeout, is_block=True)
 
     def __exit__(self, error: type[BaseException] | None, *_: object) -> None:
         if user := self._holder():
@@ -174,16 +174,15 @@ class Lock(BaseLock):
             if not error:
                 self._report_loss(user)
 
-    def _acquire(self, timeout: float, is_block: bool = False) -> Lease:
-        user = self._new_user(timeout)
+    def _acquire(self, caller: object, timeout: float, is_block: bool = False) -> Lease:
+        user = self._new_user(caller, timeout)
         try:
             self._enqueue(user)
             user.turn.wait(user.acquisition.deadline - now())
             self._start(user)
             user.acquisition.acquired.wait()
-            return self._accept(user, is_block)
+            return self._accept(user, caller, is_block)
         except BaseException as error:
-            self._record_failure(user)
             self._release(user, type(error))
             raise
 
@@ -196,21 +195,33 @@ class Lock(BaseLock):
 class AsyncLock(BaseLock):
     """Like `Lock`, for asyncio. A loss cancels an `async with` block, but not the code after `acquire`."""
 
-    async def acquire(self, blocking: bool = True, timeout: float | None = None) -> bool:
-        """Like `Lock.acquire`."""
-        try:
-            await self._acquire(self._timeout(blocking, timeout))
-        except LeaseHeldError:
-            return False
-        return True
+    # These two methods note their caller at once, because `asyncio.wait_for` can run the rest in another task.
 
-    async def release(self) -> None:
+    def acquire(self, blocking: bool = True, timeout: float | None = None) -> Coroutine[object, object, bool]:
+        """Like `Lock.acquire`."""
+        caller = self._begin_attempt()
+
+        async def attempt() -> bool:
+            try:
+                await self._acquire(caller, self._timeout(blocking, timeout))
+            except LeaseHeldError:
+                return False
+            return True
+
+        return attempt()
+
+    def release(self) -> Coroutine[object, object, None]:
         """Like `Lock.release`."""
-        self._require_right_to_release(asyncio.current_task())
-        await self.__aexit__(None, None, None)
+        caller = _caller()
+
+        async def attempt() -> None:
+            self._require_right_to_release(caller)
+            await self.__aexit__(None, None, None)
+
+        return attempt()
 
     async def __aenter__(self) -> Lease:
-        lease = await self._acquire(self._claim.timeout, is_block=True)
+        lease = await self._acquire(self._begin_attempt(), self._claim.timeout, is_block=True)
         self._holders[os.getpid()].cleanup.enter_context(_cancel_when_lost(lease))
         return lease
 
@@ -232,16 +243,15 @@ class AsyncLock(BaseLock):
             user.acquisition.block_task = future
         return await future
 
-    async def _acquire(self, timeout: float, is_block: bool = False) -> Lease:
-        user = self._new_user(timeout, asyncio.current_task())
+    async def _acquire(self, caller: object, timeout: float, is_block: bool = False) -> Lease:
+        user = self._new_user(caller, timeout, asyncio.current_task())
         try:
             self._enqueue(user)
             await user.turn.wait_async(user.acquisition.deadline - now())
             self._start(user)
             await user.acquisition.acquired.wait_async()
-            return self._accept(user, is_block)
+            return self._accept(user, caller, is_block)
         except BaseException as error:
-            self._record_failure(user)
             await self._release(user, type(error))
             raise
 
@@ -251,9 +261,12 @@ class AsyncLock(BaseLock):
             user.acquisition.warn_unless_released()
 
 
-def _caller(task: asyncio.Task[object] | None) -> object:
+def _caller() -> object:
     """Returns the task, the greenlet or the thread that makes a call."""
-    return task or (sys.modules["greenlet"].getcurrent() if green_library() else threading.current_thread())
+    with contextlib.suppress(RuntimeError):
+        if task := asyncio.current_task():
+            return task
+    return sys.modules["greenlet"].getcurrent() if green_library() else threading.current_thread()
 
 
 @contextlib.contextmanager

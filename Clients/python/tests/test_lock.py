@@ -51,11 +51,12 @@ def test_a_caller_whose_acquire_has_failed_cannot_release_a_shared_lock(client, 
 
     async def run():
         async def intrude():
-            assert not await shared.acquire(blocking=False)
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(shared.acquire(), 0.01)
             await shared.release()
 
         shared = holdfast.AsyncClient().lease(name)
-        await shared.acquire()
+        await asyncio.wait_for(shared.acquire(), 60)
         with pytest.raises(RuntimeError, match="last `acquire` has failed"):
             await asyncio.create_task(intrude())
         await shared.release()
