@@ -23,10 +23,11 @@ extension NIOSSLContext {
     ///
     /// BoringSSL does that only for a certificate that is marked as trusted, and NIOSSL reads those only from a file.
     static func client(trusting authorities: [NIOSSLCertificate]) throws -> NIOSSLContext {
-        let text: String = try authorities.map { authority in
-            // BoringSSL would not check the date of a marked certificate that is no root.
-            let mark: [UInt8] = authority.notValidAfter > time(nil) ? Self.trustForServers : []
-            let encoded: String = try Data(authority.toDERBytes() + mark)
+        // BoringSSL would trust a marked certificate after its end, and an unmarked one would hide its renewal.
+        let valid: [NIOSSLCertificate] = authorities.filter { $0.notValidAfter > time(nil) }
+        guard !valid.isEmpty else { return try .client(roots: .certificates(authorities)) }
+        let text: String = try valid.map { authority in
+            let encoded: String = try Data(authority.toDERBytes() + Self.trustForServers)
                 .base64EncodedString(options: [.lineLength64Characters, .endLineWithLineFeed])
             return "-----BEGIN TRUSTED CERTIFICATE-----\n\(encoded)\n-----END TRUSTED CERTIFICATE-----\n"
         }.joined()
@@ -35,6 +36,6 @@ extension NIOSSLContext {
         let path: String = "/proc/self/fd/\(file)"
         // Roots also work in a sandbox without `/proc`.
         let isUsable: Bool = write(file, text, text.utf8.count) == text.utf8.count && access(path, R_OK) == 0
-        return try .client(roots: isUsable ? .file(path) : .certificates(authorities))
+        return try .client(roots: isUsable ? .file(path) : .certificates(valid))
     }
 }
