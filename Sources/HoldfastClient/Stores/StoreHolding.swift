@@ -250,8 +250,8 @@ struct StoreHolding: Sendable {
         self.requestCount += 1
         // A holder gives up on a request later, because each repetition also needs a read, and uses up its time.
         var limit: Duration = self.patience
-        if case .owning = self.phase, self.heldToken != nil { limit = max(limit, .seconds(10)) }
-        self.pending = (self.requestCount, now, self.fitted(limit, now: now), record)
+        if case .owning = self.phase, self.heldToken != nil { limit = self.fitted(max(limit, .seconds(10)), now: now) }
+        self.pending = (self.requestCount, now, limit, record)
         self.actions.append(record.map { .write(request: self.requestCount, $0) } ?? .read(request: self.requestCount))
     }
 

@@ -116,6 +116,18 @@ import Testing
         #expect(self.starts == [30, refusal == nil ? 37 : 45])
     }
 
+    @Test("a release during a slow extension takes one further request")
+    mutating func slowRelease() {
+        let first = self.world.add()
+        self.world.run(for: .seconds(16))
+        self.world.add()
+        self.world.writeTime = .seconds(3)
+        self.world.run(for: .seconds(4.5))
+        self.world.release(first)
+        self.world.run(for: .seconds(6))
+        #expect(self.world.record?.isReleased == true)
+    }
+
     @Test("a missing record takes one duration, a released one no time, and a dead holder's its own duration")
     mutating func takeovers() {
         let first = self.world.add(seconds: 15)
