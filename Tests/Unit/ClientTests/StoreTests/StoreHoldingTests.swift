@@ -128,6 +128,14 @@ import Testing
         #expect(self.world.record?.isReleased == true)
     }
 
+    @Test("a call that must not wait outlasts slow writes, but not endless ones", arguments: [5, 9_999])
+    mutating func slowClaim(seconds: Int) {
+        self.world.writeTime = .seconds(seconds)
+        self.world.add(seconds: 60, waiting: .zero)
+        self.world.run(for: .seconds(100))
+        #expect((self.world.starts.count, self.world.giveUps.count) == (seconds == 5 ? (1, 0) : (0, 1)))
+    }
+
     @Test("a missing record takes one duration, a released one no time, and a dead holder's its own duration")
     mutating func takeovers() {
         let first = self.world.add(seconds: 15)
