@@ -126,7 +126,7 @@ package enum LeaseSource: Sendable {
                         report(current)
                     }
                     // Only the next read shows whether a silent watch still works.
-                    try await call(within: .seconds(60)) { try await store.watch(lease.name, onChange: report) }
+                    try await call(within: .seconds(15)) { try await store.watch(lease.name, onChange: report) }
                 } catch let error where !error.endsWaitForStore {
                     if isReading, !exchange(&isLost, with: true) { onContact(.lost(error.readableText)) }
                     delay = max(delay, error.requestedDelay ?? .zero)
