@@ -27,7 +27,8 @@ extension WorkerContext {
             watch.cancel()
             _ = await watch.result
         }
-        self.extendTimeLimit(by: Permits.longestEnd)
+        // Giving up the permit can take longer with a slow store, but not beyond its safe time.
+        self.extendTimeLimit(by: Permits.longestEnd + max(permit.safeTimeLeft, .zero))
         await coverage.end(hasFailed: self.stop.followsFailure)
         if let errorInStop { throw errorInStop }
     }

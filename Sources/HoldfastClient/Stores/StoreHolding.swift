@@ -79,6 +79,8 @@ struct StoreHolding: Sendable {
     private var pending: (number: Int, sent: Uptime, limit: Duration, record: LeaseRecord?)?
     /// The time that a request is expected to need at most. It doubles after each timeout.
     private var patience: Duration = StoreHolding.firstPatience
+    /// How long the store has taken for the latest write that it has answered.
+    private var writeTime: Duration = .zero
     /// When the work must stop unless the lease is extended.
     private var workEnd: Uptime = .zero
     private var requestCount = 0
@@ -114,6 +116,10 @@ struct StoreHolding: Sendable {
         let limit: Uptime? = if case .releasing(let until) = self.phase { until } else { self.timeToGiveUp }
         return [request, limit, self.needsWatch ? self.watchAt : nil].compactMap(\.self).min()
     }
+
+    /// How much longer than usual a caller should wait for a release. A slow store must first finish an extension that
+    /// is in progress, and then write the release. After the end of the work, the lease is almost free anyway.
+    func extraTimeForRelease(now: Uptime) -> Duration { min(self.writeTime * 2, max(self.workEnd - now, .zero)) }
 
     /// - Parameter unixTime: the microseconds since 1970, which only tokens use.
     mutating func handle(_ event: Event, now: Uptime, unixTime: UInt64) -> [Action] {
@@ -290,7 +296,8 @@ struct StoreHolding: Sendable {
             record.version = version
             (self.seen, self.mustRead, self.isFailing) = ((record, now), false, false)
             self.remember(record)
-            self.expect(requestsToTake: now - sent)
+            self.writeTime = now - sent
+            self.expect(requestsToTake: self.writeTime)
             self.backoff.reset()
             if record.holder == nil { self.end(isFree: true) } else { self.confirm(record, sent: sent, now: now) }
         case .conflict:
@@ -301,7 +308,9 @@ struct StoreHolding: Sendable {
             (self.mustRead, self.isFailing, self.retryAt) = (true, false, self.backoff.failures > 1 ? now + delay : now)
         case .failed(let problem, let retryAfter):
             (self.mustRead, self.isFailing) = (true, true)
-            let pause: Duration = max(self.backoff.next(random: self.random.nextUnit()), retryAfter ?? .zero)
+            var pause: Duration = max(self.backoff.next(random: self.random.nextUnit()), retryAfter ?? .zero)
+            // A process that exits waits only a few seconds for its release.
+            if case .releasing = self.phase { pause = min(pause, Self.firstPatience) }
             self.retryAt = now + self.fitted(pause, now: now)
             self.actions.append(self.heldToken == nil ? .waits(.unavailable(problem)) : .explain(problem))
         }

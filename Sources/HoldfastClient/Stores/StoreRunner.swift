@@ -87,10 +87,12 @@ actor StoreRunner {
 
     private nonisolated func release(within limit: Duration) async -> Bool {
         let result = FirstResult<Bool>()
-        let timer = Self.context.loop.schedule(after: limit) { result.complete(.success(false)) }
-        defer { Self.context.loop.cancel(timer) }
+        let timer: Locked<TimerID?> = .init(nil)
+        defer { timer.withLock { $0 }.map(Self.context.loop.cancel) }
         self.enqueue { runner in
             if let isFree = runner.isFree { return _ = result.complete(.success(isFree)) }
+            let time: Duration = limit + runner.holding.extraTimeForRelease(now: .now - Self.context.start)
+            timer.withLock { $0 = Self.context.loop.schedule(after: time) { result.complete(.success(false)) } }
             runner.held?.end(because: "it was released", isLoss: false)
             (runner.acquisition, runner.onWait) = (nil, nil)
             runner.releases.append(result)

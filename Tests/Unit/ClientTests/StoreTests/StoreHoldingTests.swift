@@ -113,7 +113,7 @@ import Testing
         self.world.refusals = [refusal]
         self.world.release(first)
         self.world.run(for: .seconds(60))
-        #expect(self.starts == [30, refusal == nil ? 37 : 45])
+        #expect(self.starts == [30, 37])
     }
 
     @Test("a release during a slow extension takes one further request")
@@ -134,6 +134,18 @@ import Testing
         self.world.add(seconds: 60, waiting: .zero)
         self.world.run(for: .seconds(100))
         #expect((self.world.starts.count, self.world.giveUps.count) == (seconds == 5 ? (1, 0) : (0, 1)))
+    }
+
+    @Test("a caller waits longer for a release only if the store is slow, and while the lease lasts")
+    mutating func waitForRelease() {
+        let holder = self.world.add(seconds: 120)
+        var seconds: [Int64] = []
+        for writeTime in [0, 10, 9_999] {
+            self.world.writeTime = .seconds(writeTime)
+            self.world.run(for: .seconds(250))
+            seconds.append(self.world.extraTimeForRelease(of: holder).components.seconds)
+        }
+        #expect(seconds == [0, 20, 0])
     }
 
     @Test("a missing record takes one duration, a released one no time, and a dead holder's its own duration")

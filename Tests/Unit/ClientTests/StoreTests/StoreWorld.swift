@@ -95,6 +95,10 @@ struct StoreWorld {
         self.handle(index, .release)
     }
 
+    func extraTimeForRelease(of index: Int) -> Duration {
+        self.contenders[index].holding.extraTimeForRelease(now: self.now * self.contenders[index].rate)
+    }
+
     mutating func kill(_ index: Int) { self.contenders[index].isAlive = false }
 
     /// Deletes the record, or replaces it with one that has never had a holder.
