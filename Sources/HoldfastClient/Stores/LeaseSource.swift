@@ -113,7 +113,7 @@ package enum LeaseSource: Sendable {
             }
             var isLost: Bool = false
             while true {
-                var (delay, isReading): (Duration, Bool) = (.seconds(1), true)
+                var (nextRound, isReading): (ContinuousClock.Instant, Bool) = (.now + .seconds(1), true)
                 do {
                     let record: Locked<LeaseRecord??> = .init(nil)
                     try await call(within: LeaseClient.defaultTimeout) {
@@ -129,9 +129,9 @@ package enum LeaseSource: Sendable {
                     try await call(within: .seconds(15)) { try await store.watch(lease.name, onChange: report) }
                 } catch let error where !error.endsWaitForStore {
                     if isReading, !exchange(&isLost, with: true) { onContact(.lost(error.readableText)) }
-                    delay = max(delay, error.requestedDelay ?? .zero)
+                    nextRound = max(nextRound, .now + (error.requestedDelay ?? .zero))
                 }
-                try await ClientLoop.deadlines.sleep(for: delay)
+                try await ClientLoop.deadlines.sleep(for: nextRound.timeLeft)
             }
         }
     }
