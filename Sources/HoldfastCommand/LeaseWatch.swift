@@ -112,7 +112,7 @@ struct Watch: ClusterCommand {
                 try await source.follow(lease) { contact in
                     queue.yield { try self.print(contact, cursor: nil) }
                 } _: { status in
-                    queue.yield { try self.print(recorded: status) }
+                    queue.yield { try self.print(status, isInStore: true, cursor: nil) }
                 }
             } catch { queue.finish(throwing: error) }
         }()
@@ -120,17 +120,11 @@ struct Watch: ClusterCommand {
         return ExitStatus.success
     }
 
-    private func print(recorded status: LeaseStatus) throws {
-        let (kind, text) = status.holder == nil ? ("free", "no recorded holder") : ("held", "recorded holder")
-        try self.print(
-            kind,
-            text,
-            status.lease,
-            status.holder,
-            status.token,
-            status.value,
-            cursor: Self.incompleteState
-        )
+    private func print(_ status: LeaseStatus, isInStore: Bool = false, cursor: String?) throws {
+        let (free, held): (String, String) = isInStore ? ("no recorded holder", "recorded holder") : ("free", "held by")
+        let (kind, text) = status.holder == nil ? ("free", free) : ("held", held)
+        let cursor: String = cursor ?? Self.incompleteState
+        try self.print(kind, text, status.lease, status.holder, status.token, status.value, cursor: cursor)
     }
 
     /// Reads the selected leases. The returned cursor marks the moment before the first page was read.
@@ -155,17 +149,7 @@ struct Watch: ClusterCommand {
     ) {
         var tokens: [Lease: UInt64] = [:]
         for (index, status) in state.leases.enumerated() {
-            let (kind, text) = status.holder == nil ? ("free", "free") : ("held", "held by")
-            let cursor = index == state.leases.count - 1 ? state.cursor : nil
-            try self.print(
-                kind,
-                text,
-                status.lease,
-                status.holder,
-                status.token,
-                status.value,
-                cursor: cursor ?? Self.incompleteState
-            )
+            try self.print(status, cursor: index == state.leases.count - 1 ? state.cursor : nil)
             tokens[Lease(status.lease.name, namespace: status.lease.namespace, model: self.model)] = status.token
         }
         return (state.cursor, tokens)
