@@ -186,7 +186,7 @@ extension ClientConfiguration {
         do {
             guard self.caCertificate != "system" else { return try .client(roots: .default) }
             let authorities: [NIOSSLCertificate] = try self.authorities()
-            // A cluster's own authority is a root, and needs no mark.
+            // A cluster's own authority is always a root, so BoringSSL accepts it as it is.
             return try self.trustsOnlyCluster
                 ? .client(roots: .certificates(authorities)) : .client(trusting: authorities)
         } catch {

@@ -23,7 +23,8 @@ extension NIOSSLContext {
     ///
     /// BoringSSL does that only for a certificate that is marked as trusted, and NIOSSL reads those only from a file.
     static func client(trusting authorities: [NIOSSLCertificate]) throws -> NIOSSLContext {
-        // BoringSSL would trust a marked certificate after its end, and an unmarked one would hide its renewal.
+        // Leave out expired certificates. BoringSSL does not check the date of a marked one, and can choose an expired
+        // one instead of its renewal.
         let valid: [NIOSSLCertificate] = authorities.filter { $0.notValidAfter > time(nil) }
         guard !valid.isEmpty else { return try .client(roots: .certificates(authorities)) }
         let text: String = try valid.map { authority in

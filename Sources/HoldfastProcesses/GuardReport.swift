@@ -27,7 +27,7 @@ package enum GuardReport: Codable, Sendable {
     case late
     /// The guard may not send signals to this process, because it runs as another user. Reported only once.
     case protected(process: String)
-    /// The guard has killed this process; see `DeniedPrivileges`.
+    /// The guard has killed this set-ID process, because it kept running without its privileges.
     case denied(process: String)
     /// This process still runs after SIGKILL. Reported only once.
     case survivor(process: String)

@@ -15,7 +15,7 @@ package struct Descendant: CustomStringConvertible {
     package let isGuard: Bool
     /// The id of the descendant's parent. Nil if the current process is the parent.
     var parent: pid_t?
-    /// Its folder in `/proc`. Nil if that is hidden.
+    /// The name of the descendant's folder in `/proc`. Nil if `/proc` hides the process.
     var folder: String?
 
     // Only a search with `inspectsShells` sets the following properties.

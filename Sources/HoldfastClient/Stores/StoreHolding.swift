@@ -131,7 +131,8 @@ struct StoreHolding: Sendable {
             guard case .contending = self.phase else { break }
             // Each watch begins with the current record, even one that then fails.
             if record?.version != self.seen?.record?.version { self.watchBackoff.reset() }
-            // A watch reports each write, so an equal sign of life shows that only somebody else has written.
+            // If only a label or an annotation has changed, keep counting the time since the holder's last write. That
+            // is safe only here, because a watch reports each write, whereas a read can miss some.
             if let sign = record?.signOfLife, sign == self.seen?.record?.signOfLife { self.seen?.record = record }
             self.see(record, now: now)
         case .watchEnded(let retryAfter):
