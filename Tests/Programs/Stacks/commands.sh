@@ -30,7 +30,9 @@ fails 1 holdfast-agent run tests 2>error
 grep 'start tests' error
 fails 1 holdfast-agent start tests 2>error
 grep 'tests has failed: .*status 7' error
-[ $(seq 100 | xargs -P 100 -I {} holdfast-agent status 2>&1 | grep -cE '^web +ready +[0-9:]+ +[0-9]+ +0') = 100 ]
+seq 100 | xargs -P 100 -I {} holdfast-agent status 2>&1 | cat >statuses
+sort statuses | uniq -c
+[ $(grep -cE '^web +ready +[0-9:]+ +[0-9]+ +0' statuses) = 100 ]
 holdfast-agent logs mail | grep 'mail: sending'
 holdfast-agent logs mail | grep 'holdfast-agent: mail is ready'
 fails 1 holdfast-agent logs nothing
