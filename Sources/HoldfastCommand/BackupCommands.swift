@@ -108,7 +108,7 @@ private struct RemoteBackup {
         }
         let header = BackupHeader(
             model: self.description.model,
-            seconds: UInt64(max(Date().timeIntervalSince1970, 0)),
+            seconds: self.description.seconds ?? UInt64(max(Date().timeIntervalSince1970, 0)),
             origin: self.description.origin
         )
         try BackupFile(header: header, snapshot: snapshot).save(to: path) {

@@ -21,8 +21,11 @@ package struct CreatedBackup: Codable, Sendable, Hashable {
     package var model: String
     /// Nil until the cluster has switched to the formats that include it.
     package var origin: BackupOrigin?
+    /// The controller's date, in seconds since 1970. Release 1.0.0-rc.3 sends none.
+    package var seconds: UInt64?
 
-    package init(bytes: Int, index: UInt64, term: UInt64, model: String, origin: BackupOrigin?) {
+    package init(bytes: Int, index: UInt64, term: UInt64, model: String, origin: BackupOrigin?, seconds: UInt64) {
+        self.seconds = seconds
         self.bytes = bytes
         self.index = index
         self.term = term

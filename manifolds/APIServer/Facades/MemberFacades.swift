@@ -70,7 +70,8 @@ extension Facade {
                     index: backup.index,
                     term: backup.term,
                     model: call.services.identity.model,
-                    origin: backup.origin
+                    origin: backup.origin,
+                    seconds: UInt64(max(Date().timeIntervalSince1970, 0))
                 )
             },
             .task(API.readBackup, kind: .scan) { call, request async throws(RPCFailure) in
