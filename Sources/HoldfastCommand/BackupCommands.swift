@@ -11,25 +11,41 @@ struct BackupCommand: ClusterCommand {
         commandName: "backup",
         abstract: "Write the leases, pins and accounts of a running cluster to a file.",
         discussion: """
+            An older backup of the same cluster is replaced. If the file contains a backup that may have more, it is kept as \
+            FILE.old-DATE. If it has nothing to do with this cluster, the command writes FILE.new-DATE instead, and fails.
+
             This requires the role admin. To create a cluster from the file, see 'Restore a backup' in backups.md. If only one \
             controller has lost its disk, see 'Replace a lost disk' in maintenance.md instead.
             """
     )
 
-    @Argument(help: "The file to write. An older backup of the same cluster is replaced.")
+    @Argument(help: "The file to write.")
     var file: String
 
     @OptionGroup var output: OutputOptions
 
     func execute() async throws -> Int32 {
-        try checkBackupPath(self.file)
-        try await withClient { client in
+        try checkWritable(self.file)
+        try BackupFile.hasContents(at: self.file)
+        let (remote, backup): (RemoteBackup, BackupFile) = try await withClient { client in
             try await client.waitForLeader()
-            let backup = try await client.retrying(until: .now + .seconds(30)) { connection, _ in
+            let remote = try await client.retrying(until: .now + .seconds(30)) { connection, _ in
                 try await RemoteBackup(on: connection, isLocal: false)
             }
-            try await backup.save(to: self.file, self.output)
+            return (remote, try await remote.download())
         }
+        switch try backup.saveLosingNothing(to: self.file, now: Date()) {
+        case .replaced: break
+        case .keptOldFile(let kept, let reason):
+            Terminal.printError("\(self.file) contained \(reason), which is now in \(kept)")
+        case .savedBeside(let other, let reason):
+            try remote.report(file: other, self.output)
+            throw CommandError(
+                "\(self.file) contains \(reason), so it is unchanged, and the new backup is in \(other). Check "
+                    + "HOLDFAST_CONFIG, and choose another file or move this one away"
+            )
+        }
+        try remote.report(file: self.file, self.output)
         return ExitStatus.success
     }
 }
@@ -50,7 +66,8 @@ struct RecoverCommand: ClusterCommand {
     @OptionGroup var output: OutputOptions
 
     func execute() async throws -> Int32 {
-        try checkBackupPath(self.file)
+        try checkWritable(self.file)
+        try BackupFile.existingHeader(at: self.file)
         try await withClient { client in
             let statuses = await client.controllerStatuses()
             if let leader = statuses.leader {
@@ -69,7 +86,9 @@ struct RecoverCommand: ClusterCommand {
             guard let newest = backups.max(by: { ($0.term, $0.index) < ($1.term, $1.index) }) else {
                 throw CommandError("no controller has a state: start those that are left, or restore a backup")
             }
-            try await newest.save(to: self.file, self.output)
+            let backup: BackupFile = try await newest.download()
+            try backup.save(to: self.file) { backup.header.objection(toReplacing: $0, isCurrent: false) }
+            try newest.report(file: self.file, self.output)
             Terminal.printError(
                 """
                 the newest state is that of \(newest.connection.address), up to entry \(newest.index). What may be lost: the missing \
@@ -87,17 +106,16 @@ struct RecoverCommand: ClusterCommand {
 private struct RemoteBackup {
     let connection: ControllerConnection
     private let description: CreatedBackup
-    private let isLocal: Bool
 
     init(on connection: ControllerConnection, isLocal: Bool) async throws {
-        (self.connection, self.isLocal) = (connection, isLocal)
+        self.connection = connection
         self.description = try await connection.call(API.createBackup, BackupRequest(local: isLocal))
     }
 
     var index: UInt64 { self.description.index }
     var term: UInt64 { self.description.term }
 
-    func save(to path: String, _ output: OutputOptions) async throws {
+    func download() async throws -> BackupFile {
         var snapshot = Data()
         while snapshot.count < self.description.bytes {
             let answer = try await self.connection.call(API.readBackup, BackupPosition(offset: snapshot.count))
@@ -111,17 +129,14 @@ private struct RemoteBackup {
             seconds: self.description.seconds ?? UInt64(max(Date().timeIntervalSince1970, 0)),
             origin: self.description.origin
         )
-        try BackupFile(header: header, snapshot: snapshot).save(to: path) {
-            header.objection(toReplacing: $0, isCurrent: !self.isLocal)
-        }
+        return BackupFile(header: header, snapshot: snapshot)
+    }
+
+    func report(file: String, _ output: OutputOptions) throws {
+        let bytes = Int64(self.description.bytes)
         try output.print(
-            ["file": .string(path), "index": .int(Int64(clamping: self.index)), "bytes": .int(Int64(snapshot.count))],
-            text: "wrote the state up to entry \(self.index) to \(path)"
+            ["file": .string(file), "index": .int(Int64(clamping: self.index)), "bytes": .int(bytes)],
+            text: "wrote the state up to entry \(self.index) to \(file)"
         )
     }
-}
-
-private func checkBackupPath(_ path: String) throws {
-    try checkWritable(path)
-    try BackupFile.existingHeader(at: path)
 }

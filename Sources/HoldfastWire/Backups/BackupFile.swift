@@ -84,18 +84,33 @@ package struct BackupFile: Sendable {
 // MARK: Files
 
 extension BackupFile {
-    /// Returns the header of the backup at `path`, or nil if there is nothing to lose. Throws for any other file.
+    /// What `saveLosingNothing` has done about an existing file. Each reason says what that file contains.
+    package enum Placement: Sendable, Hashable {
+        /// There was nothing to lose.
+        case replaced
+        case keptOldFile(as: String, reason: String)
+        /// The file has nothing to do with this cluster, so it is unchanged.
+        case savedBeside(as: String, reason: String)
+    }
+
+    /// Whether `path` names a file that is not empty. Throws if it names anything but a regular file.
     @discardableResult
-    package static func existingHeader(at path: String) throws(BackupError) -> BackupHeader? {
+    package static func hasContents(at path: String) throws(BackupError) -> Bool {
         var status = stat()
         guard stat(path, &status) == 0 else {
-            if errno == ENOENT { return nil }
+            if errno == ENOENT { return false }
             throw BackupError("cannot write \(path): \(String(cString: strerror(errno)))")
         }
         guard status.st_mode & S_IFMT == S_IFREG else {
             throw BackupError("\(path) is not a regular file: choose another")
         }
-        guard status.st_size > 0 else { return nil }
+        return status.st_size > 0
+    }
+
+    /// Returns the header of the backup at `path`, or nil if there is nothing to lose. Throws for any other file.
+    @discardableResult
+    package static func existingHeader(at path: String) throws(BackupError) -> BackupHeader? {
+        guard try Self.hasContents(at: path) else { return nil }
         guard let file = Self.map(path) else {
             throw BackupError("\(path) exists and cannot be read: check its permissions, or choose another file")
         }
@@ -115,6 +130,50 @@ extension BackupFile {
                 "\(path) contains \(reason), so it was not replaced: choose another file, or move it away"
             )
         }
+        try self.write(to: path)
+    }
+
+    /// Like `save`, but never refuses the backup of a running cluster. A file that it cannot safely replace survives.
+    ///
+    /// - Parameter now: becomes part of the name of a second file.
+    package func saveLosingNothing(to path: String, now: Date) throws(BackupError) -> Placement {
+        var doubt: String?
+        if try Self.hasContents(at: path) {
+            let contents: Data = Self.map(path) ?? Data()
+            let old: BackupHeader? = Self.firstLine(of: contents)?.header
+            guard contents.starts(with: Self.magic.utf8), old == nil || old?.model == self.header.model else {
+                let other: String = Self.unusedName("\(path).new", now: now)
+                try self.write(to: other)
+                let reason: String = old == nil ? "no readable backup" : "the backup of an unrelated cluster"
+                return .savedBeside(as: other, reason: reason)
+            }
+            doubt = "a backup that this release cannot read"
+            if let old { doubt = self.header.objection(toReplacing: old, isCurrent: true) }
+        }
+        guard let doubt, let target: String = Self.target(of: path)?.path else {
+            try self.write(to: path)
+            return .replaced
+        }
+        let kept: String = Self.unusedName("\(target).old", now: now)
+        guard rename(target, kept) == 0 else {
+            throw BackupError("cannot rename \(path): \(String(cString: strerror(errno)))")
+        }
+        do { try self.write(to: path) } catch {
+            rename(kept, target)
+            throw error
+        }
+        return .keptOldFile(as: kept, reason: doubt)
+    }
+
+    /// Appends the date to `stem`, or a later one if that name is in use.
+    private static func unusedName(_ stem: String, now: Date) -> String {
+        let name: String =
+            "\(stem)-\(Date.ISO8601FormatStyle(dateSeparator: .omitted, timeSeparator: .omitted).format(now))"
+        var status = stat()
+        return lstat(name, &status) == 0 ? Self.unusedName(stem, now: now + 1) : name
+    }
+
+    private func write(to path: String) throws(BackupError) {
         let failure = BackupError("cannot write \(path): check its directory, the free space and the permissions")
         guard let target = Self.target(of: path) else { throw failure }
         umask(0o077)
@@ -140,7 +199,7 @@ extension BackupFile {
         return String(cString: resolved)
     }
 
-    /// Returns the file that `path` names, which may not exist yet. `existingHeader` has thrown for a loop of links.
+    /// Returns the file that `path` names, which may not exist yet. `hasContents` has thrown for a loop of links.
     private static func target(of path: String) -> URL? {
         let name = path.lastIndex(of: "/").map(path.index(after:)) ?? path.startIndex
         guard let directory = Self.resolve(path[..<name] + ".") else { return nil }

@@ -90,7 +90,7 @@ import Testing
             says 1 'cluster open' holdfast lease claim db --holder b
             says 1 'cluster open' holdfast status
             await 'holdfast status --format json | grep ClusterClosed'
-            says 1 'another cluster' holdfast backup backup
+            says 0 'another cluster, which is now in .*backup.old-' holdfast backup backup
             holdfast lease run db -- sh -c 'echo $HOLDFAST_TOKEN >new' 2>standby.log & standby=$!
             await 'grep "cluster open" standby.log'
             says 1 'still has a leader' holdfast cluster open --wait 0s --yes

@@ -98,6 +98,39 @@ import Testing
         }
     }
 
+    @Test("the backup of a running cluster is always saved, and only an older one of that cluster is lost")
+    func losingNothing() throws {
+        let folder = NSTemporaryDirectory() + "holdfast-\(UUID())"
+        try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+        defer { try? FileManager.default.removeItem(atPath: folder) }
+        func encoded(_ header: BackupHeader) throws -> Data {
+            try BackupFile(header: header, snapshot: Data()).encoded()
+        }
+        var unrelated = Self.header("a", time: 1)
+        unrelated.model = String(repeating: "u", count: 36)
+        let rows: [(old: Data, survivor: String?)] = [
+            (Data(), nil), (try encoded(Self.header("a", time: 4)), nil),
+            (try encoded(Self.header("a", time: 6)), ".old-19700101T000000Z"),
+            (try encoded(Self.header("b", time: 1)), ".old-19700101T000001Z"),
+            (Data("holdfast-backup 2 damaged".utf8), ".old-19700101T000002Z"),
+            (try encoded(unrelated), ""), (Data("notes".utf8), ""),
+        ]
+        let file = "\(folder)/file"
+        for (old, survivor) in rows {
+            try old.write(to: URL(filePath: file))
+            var (oldPath, newPath): (String?, String) = (nil, file)
+            switch try self.backup.saveLosingNothing(to: file, now: Date(timeIntervalSince1970: 0)) {
+            case .replaced: break
+            case .keptOldFile(let kept, _): oldPath = kept
+            case .savedBeside(let other, _): (oldPath, newPath) = (file, other)
+            }
+            #expect(oldPath?.split(separator: "/").last.map(String.init) == survivor.map { "file\($0)" })
+            if let oldPath { #expect(BackupFile.map(oldPath) == old) }
+            #expect(try BackupFile.map(newPath) == self.backup.encoded())
+        }
+        #expect(try FileManager.default.contentsOfDirectory(atPath: folder).count == 6)
+    }
+
     @Test("a path with .. after a link names the same file for the check and for the write")
     func parentOfLink() throws {
         let folder = NSTemporaryDirectory() + "holdfast-\(UUID())"
