@@ -23,7 +23,8 @@ struct NewTokenOptions: ParsableArguments {
     var name: String
 
     @Option(
-        help: ArgumentHelp("Write the account and its token to this file, for HOLDFAST_CONFIG.", valueName: "file")
+        help: ArgumentHelp("Write the account and its token to this file, for HOLDFAST_CONFIG.", valueName: "file"),
+        transform: fileToWrite
     )
     var save: String?
     @Option(

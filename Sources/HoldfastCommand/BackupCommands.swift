@@ -1,5 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
+import Glibc
 import HoldfastClient
 import HoldfastCommandLine
 import HoldfastRPC
@@ -19,20 +20,32 @@ struct BackupCommand: ClusterCommand {
             """
     )
 
-    @Argument(help: "The file to write.")
+    @Argument(help: "The file to write, or - for standard output.")
     var file: String
 
     @OptionGroup var output: OutputOptions
 
     func execute() async throws -> Int32 {
-        try checkWritable(self.file)
-        try BackupFile.hasContents(at: self.file)
+        if self.file != "-" {
+            try checkWritable(self.file)
+            try BackupFile.hasContents(at: self.file)
+        } else if isatty(STDOUT_FILENO) == 1 {
+            throw CommandError("a backup is not text: redirect the output, or name a file")
+        }
         let (remote, backup): (RemoteBackup, BackupFile) = try await withClient { client in
             try await client.waitForLeader()
             let remote = try await client.retrying(until: .now + .seconds(30)) { connection, _ in
                 try await RemoteBackup(on: connection, isLocal: false)
             }
             return (remote, try await remote.download())
+        }
+        guard self.file != "-" else {
+            // A pipe cannot be synchronized.
+            guard Terminal.write(bytes: Array(try backup.encoded())), fsync(STDOUT_FILENO) == 0 || errno == EINVAL
+            else {
+                throw CommandError("cannot write the backup to standard output", errno: errno)
+            }
+            return ExitStatus.success
         }
         switch try backup.saveLosingNothing(to: self.file, now: Date()) {
         case .replaced: break
@@ -60,7 +73,7 @@ struct RecoverCommand: ClusterCommand {
             """
     )
 
-    @Argument(help: "The file to write.")
+    @Argument(help: "The file to write.", transform: fileToWrite)
     var file: String
 
     @OptionGroup var output: OutputOptions

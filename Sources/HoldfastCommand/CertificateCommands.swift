@@ -130,7 +130,10 @@ struct RotateAuthority: ClusterCommand {
     @Flag(help: "Use the new authority. Clients that do not trust it can no longer connect.")
     var finish = false
 
-    @Option(help: ArgumentHelp("Write the certificates that clients must trust to this file.", valueName: "file"))
+    @Option(
+        help: ArgumentHelp("Write the certificates that clients must trust to this file.", valueName: "file"),
+        transform: fileToWrite
+    )
     var caFile: String?
 
     @OptionGroup var output: OutputOptions

@@ -11,6 +11,12 @@ package struct CommandError: Error, CustomStringConvertible {
     package init(_ problem: String, errno: Int32) { self.init("\(problem): \(String(cString: strerror(errno)))") }
 }
 
+/// Parses an argument that names a file to write. It refuses `-`, with which users mean standard output.
+package func fileToWrite(_ argument: String) throws -> String {
+    guard argument != "-" else { throw ValidationError("standard output is not supported here: name a file") }
+    return argument
+}
+
 /// How a command prints its result.
 package struct OutputOptions: ParsableArguments, Sendable {
     package enum Format: String, ExpressibleByArgument, CaseIterable, Sendable {

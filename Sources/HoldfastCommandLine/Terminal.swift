@@ -37,7 +37,11 @@ package enum Terminal {
     ///   ended.
     @discardableResult
     package static func write(_ text: String, toStandardError: Bool = false) -> Bool {
-        var bytes = Array(text.utf8)[...]
+        Self.write(bytes: Array(text.utf8), toStandardError: toStandardError)
+    }
+
+    package static func write(bytes: [UInt8], toStandardError: Bool = false) -> Bool {
+        var bytes = bytes[...]
         while !bytes.isEmpty {
             let count = bytes.withUnsafeBytes {
                 Glibc.write(toStandardError ? STDERR_FILENO : STDOUT_FILENO, $0.baseAddress, $0.count)

@@ -128,7 +128,10 @@ struct LeaseRun: ClusterCommand {
     )
     var allowNewPrivileges = false
 
-    @Option(help: ArgumentHelp("Write what became of the lease to this file, as JSON.", valueName: "file"))
+    @Option(
+        help: ArgumentHelp("Write what became of the lease to this file, as JSON.", valueName: "file"),
+        transform: fileToWrite
+    )
     var statusFile: String?
 
     /// The arguments after `--`, with their original bytes.

@@ -75,7 +75,11 @@ struct EngineOptions<Address: EngineAddress>: ParsableArguments {
 
 /// The option `--output`, which writes the output of a command to a file.
 struct FileOutput: ParsableArguments {
-    @Option(name: .long, help: ArgumentHelp("Write to this file instead of the terminal.", valueName: "file"))
+    @Option(
+        name: .long,
+        help: ArgumentHelp("Write to this file instead of the terminal.", valueName: "file"),
+        transform: fileToWrite
+    )
     var output: String?
 
     func write(_ text: String) throws {

@@ -165,7 +165,7 @@ struct SalvageCommand: ParsableCommand {
             """
     )
 
-    @Argument(help: "The backup to write. It must not exist yet.")
+    @Argument(help: "The backup to write. It must not exist yet.", transform: fileToWrite)
     var file: String
 
     @Option(help: configurationHelp)

@@ -127,6 +127,33 @@ import Testing
         }
     }
 
+    @Test("a pipe gets a whole backup, and no command writes a file called -")
+    func standardOutput() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                """
+                holdfast lease claim db --holder in-the-pipe --for 1h
+                holdfast backup - --format json | gzip | gzip -d >piped
+                grep -c in-the-pipe piped
+                holdfastd restore piped --directory new --controller 1=h:1
+                fails 1 holdfast backup - >/dev/full
+                fails 64 holdfast cluster recover -
+                fails 64 holdfast account add app --role user --save -
+                fails 64 holdfast cluster certificates rotate-authority --ca-file -
+                fails 64 holdfast engine graph --output -
+                fails 64 holdfast lease run job --status-file - -- true
+                fails 64 holdfastd salvage -
+                [ ! -e ./- ]
+
+                echo text >notes
+                fails 1 holdfast backup notes
+                [ "$(cat notes)" = text ]
+                grep -c in-the-pipe notes.new-*
+                """
+            )
+        }
+    }
+
     @Test("account list shows until when an old token is valid, and only an administrator needs a new secret")
     func oldTokens() async throws {
         try await Shell.with { shell in
