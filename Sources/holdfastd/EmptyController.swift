@@ -68,7 +68,7 @@ struct EmptyController: Sendable {
         let list = self.settings.controllers
         var answer = Enrolment.Answer(address: self.own.address, state: self.state.withLock { $0 }, controllers: list)
         answer.process = self.process
-        answer.objection = self.secret.objection(toFounding: list)
+        answer.objection = self.secret.objection(toFounding: list, now: Date())
         return answer
     }
 

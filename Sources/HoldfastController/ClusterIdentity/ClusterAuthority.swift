@@ -28,7 +28,7 @@ package struct ClusterAuthority: Sendable {
             // prefix "Holdfast cluster ", because clients use it to recognize the authority of a cluster.
             name: "Holdfast cluster \(clusterID) \(UInt32.random(in: .min ... .max))",
             key: key,
-            validity: now - 60...now + 20 * Self.year,
+            validity: now - Self.backdating...now + 20 * Self.year,
             issuer: nil,
             issuerKey: key,
             extensions: [
@@ -81,6 +81,8 @@ package struct ClusterAuthority: Sendable {
         return CertificateAndKey(certificate: try certificate.pem(), privateKey: try key.pem())
     }
 
+    /// How long before its creation an authority becomes valid.
+    static let backdating: TimeInterval = 60
     package static let year: TimeInterval = 365 * 86_400
     /// A certificate is backdated, so that a machine whose clock is behind accepts it. This time is limited, because
     /// macOS and iOS reject a server's certificate that is valid for more than 825 days.

@@ -84,14 +84,28 @@ package struct ClusterSecret: Sendable, Codable {
 
     /// Checks whether `controllers` may create a cluster without a backup. Returns nil if they may, and otherwise the
     /// reason and a remedy.
-    package func objection(toFounding controllers: [ClusterController]) -> String? {
+    package func objection(toFounding controllers: [ClusterController], now: Date) -> String? {
         guard let founders = self.founders else {
             return "its secret comes from a running cluster, and never founds an empty one: add --from with a backup, "
                 + "or use a secret from 'holdfastd secret create'"
         }
+        guard self.isNew(now: now) else {
+            return "its secret is over a day old, so its cluster may have existed and lost its data. To restore that "
+                + "cluster, add --from with a backup. For an empty one, stop all holders, run 'holdfastd secret create' "
+                + "with a new directory, restart the controllers with its secret.json, and use its client.json"
+        }
         guard Set(founders) != Set(controllers.map(\.address)) else { return nil }
         return "its secret founds only a cluster of \(founders.joined(separator: ", ")): "
             + "list exactly these in \"controllers\""
+    }
+
+    /// Whether `holdfastd secret create` has made this secret within the last day. Only then does its use show what an
+    /// operator wants today.
+    private func isNew(now: Date) -> Bool {
+        guard self.founders != nil, let start: Date = try? Certificate(pem: self.certificate).notBefore else {
+            return false
+        }
+        return now <= start + ClusterAuthority.backdating + 86_400
     }
 
     package func text() throws -> String {

@@ -18,7 +18,7 @@ struct SecretCommand: ParsableCommand {
             abstract: "Write secret.json for all controllers, and client.json for the administrator.",
             discussion: """
                 Start the controllers with this secret, and then run 'holdfastd create'. Without a backup, the secret can \
-                found only a cluster of exactly these addresses.
+                found only a cluster of exactly these addresses, and only within a day.
 
                 Each of the two files gives full control of the cluster. A repeated call changes nothing.
                 """

@@ -69,11 +69,21 @@ import Testing
             let text = try ClusterSecret(administratorToken: "token", founders: founders).text()
             let secret = try JSONDecoder().decode(ClusterSecret.self, from: Data(text.utf8))
             let list = addresses.map { ClusterController(id: 1, addresses: $0) }
-            return secret.objection(toFounding: list) == nil
+            return secret.objection(toFounding: list, now: Date()) == nil
         }
         #expect(try mayFound(["c:1", "b:1", "a:1"], founders: ["a:1", "b:1", "c:1"]))
         #expect(try !mayFound(["a:1"], founders: ["a:1", "b:1", "c:1"]))
         #expect(try !mayFound(["a:1"], founders: nil))
+    }
+
+    @Test("a secret founds an empty cluster only within a day")
+    func oldSecret() throws {
+        let start = Date(timeIntervalSince1970: 1_800_000_000)
+        let secret = try ClusterSecret(administratorToken: "token", founders: ["a:1"], now: start)
+        let list = [ClusterController(id: 1, addresses: "a:1")]
+        #expect(secret.objection(toFounding: list, now: start + 86_400) == nil)
+        let objection = try #require(secret.objection(toFounding: list, now: start + 86_401))
+        #expect(objection.contains("--from") && objection.contains("secret create"))
     }
 
     @Test("an empty controller does not join an incompatible release")
