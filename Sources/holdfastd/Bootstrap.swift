@@ -118,6 +118,9 @@ package struct Bootstrap: Sendable {
         var state = LeaseState(Founding(date: now, tokensAbove: self.tokensAbove, salt: .random(in: .min ... .max)))
         var secret = secret
         if let backup {
+            if let reason: String = secret?.objection(toRestoring: backup.header, now: Date()) {
+                throw ConfigurationError(reason)
+            }
             state = try backup.restored(tokensAbove: self.tokensAbove, now: now, keepsAdministrator: secret != nil)
             secret?.mergeAdministrators(into: &state)
             // The old cluster can have reached higher versions after this backup. Later changes must count as newer.

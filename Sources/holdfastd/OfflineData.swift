@@ -70,10 +70,13 @@ extension ControllerConfiguration {
                     "nothing can be read from \(copy.raftLog): try another controller, restore a backup, or bootstrap a new cluster"
                 )
             }
-            let header = BackupHeader(
+            var header = BackupHeader(
                 model: model,
                 seconds: UInt64(max(Date().timeIntervalSince1970, 0)),
                 origin: BackupOrigin(of: state.frozen, members: cluster?.controllers ?? [])
+            )
+            header.origin?.name(
+                authorities: (try? String(contentsOfFile: copy.file("identity/ca.pem"), encoding: .utf8)) ?? ""
             )
             // A salvaged state can lack older changes too, so any backup may have more.
             try BackupFile(header: header, snapshot: Data(state.encodedSnapshot())).save(to: file) { _ in "a backup" }

@@ -1,5 +1,5 @@
 package import FoundationEssentials
-import HoldfastWire
+package import HoldfastWire
 package import NIOSSL
 
 /// The credentials that an empty controller (one without data) needs to create ("found") a cluster or to join one. The
@@ -29,12 +29,15 @@ package struct ClusterSecret: Sendable, Codable {
     /// The addresses of the controllers that may create a new cluster with this secret. If nil, the secret can only be
     /// used to join a cluster or to restore one from a backup.
     package private(set) var founders: [String]?
+    /// The first model of the cluster that the secret comes from. Nil in a cluster's first secret, and in the secrets
+    /// of release 1.0.0-rc.3.
+    package var model: String?
 
     private enum CodingKeys: String, CodingKey {
         case certificate = "ca-certificate"
         case key = "ca-key"
         case accountChanges = "account-changes"
-        case accounts, founders
+        case accounts, founders, model
     }
 
     private init(authority: CertificateAndKey, accounts: [Account]) {
@@ -55,6 +58,7 @@ package struct ClusterSecret: Sendable, Codable {
     package init(of files: IdentityFiles) throws {
         let cluster = try files.readDescription()
         self.init(authority: try files.signer(of: cluster).pem, accounts: cluster.accounts)
+        self.model = cluster.model
     }
 
     package init(path: String) throws(IdentityError) {
@@ -97,6 +101,22 @@ package struct ClusterSecret: Sendable, Codable {
         guard Set(founders) != Set(controllers.map(\.address)) else { return nil }
         return "its secret founds only a cluster of \(founders.joined(separator: ", ")): "
             + "list exactly these in \"controllers\""
+    }
+
+    /// Returns a reason and a remedy if the backup is known to come from another cluster than this secret, or from a
+    /// time when the secret's authority had been replaced.
+    package func objection(toRestoring backup: BackupHeader, now: Date) -> String? {
+        guard let trusted: [String: UInt64] = backup.origin?.authorities,
+            let own = try? Certificate(pem: self.certificate),
+            trusted[own.fingerprint] == nil, !self.isNew(now: now)
+        else { return nil }
+        let mayBeLater: Bool =
+            self.founders == nil && self.model ?? backup.model == backup.model
+            && trusted.values.allSatisfy { TimeInterval($0) <= own.notBefore.timeIntervalSince1970 }
+        guard !mayBeLater else { return nil }
+        return "the backup's cluster did not have the authority of this secret: check that it is the right backup, and "
+            + "use that cluster's current secret. To restore it with a new authority, give the controllers a new secret "
+            + "from 'holdfastd secret create'"
     }
 
     /// Whether `holdfastd secret create` has made this secret within the last day. Only then does its use show what an

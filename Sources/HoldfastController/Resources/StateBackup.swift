@@ -1,3 +1,4 @@
+import FoundationEssentials
 import HoldfastConsensus
 package import HoldfastLeases
 package import HoldfastWire
@@ -17,6 +18,15 @@ package struct StateBackup: Sendable {
 }
 
 extension BackupOrigin {
+    /// Sets `authorities` from certificates in PEM format.
+    package mutating func name(authorities pem: String) {
+        guard let all: [Certificate] = try? Certificate.all(in: pem), !all.isEmpty else { return }
+        self.authorities = Dictionary(
+            all.map { ($0.fingerprint, UInt64(max($0.notBefore.timeIntervalSince1970, 0))) },
+            uniquingKeysWith: max
+        )
+    }
+
     /// Returns nil if the state has the formats whose backups have no origin.
     package init?(of state: FrozenState, members: [ClusterController]) {
         guard state.formats.snapshot >= 9 else { return nil }

@@ -62,6 +62,9 @@ package struct BackupOrigin: Codable, Sendable, Hashable {
     package var position: Position
     package var members: [MemberAddress]
     package var source: Source?
+    /// The authorities that the cluster trusted: for each fingerprint, the start of its validity in seconds since 1970.
+    /// Nil if they are unknown, as in the backups of release 1.0.0-rc.3.
+    package var authorities: [String: UInt64]?
 
     package init(position: Position, members: [MemberAddress], source: Source? = nil) {
         (self.position, self.members, self.source) = (position, members, source)

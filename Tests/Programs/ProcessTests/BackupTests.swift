@@ -86,6 +86,26 @@ import Testing
         }
     }
 
+    @Test("a cluster's secret restores its backups from before a new authority, but not those of another cluster")
+    func otherAuthority() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                "holdfast backup staging\n" + self.functions() + """
+                    start
+                    holdfast backup earlier
+                    holdfast cluster certificates rotate-authority
+                    holdfast cluster certificates rotate-authority --finish
+                    renew
+                    stop; rm -r main/data; run
+                    fails 1 holdfastd create --config main.json --from staging 2>errors
+                    grep 'did not have the authority' errors
+                    holdfastd create --config main.json --from earlier
+                    works main/client.json
+                    """
+            )
+        }
+    }
+
     @Test("a controller restores the backup of a cluster whose tokens were ahead of the clock")
     func largeTokens() async throws {
         try await Shell.with { shell in

@@ -65,12 +65,14 @@ extension Facade {
                 }
                 call.client.backup.withLock { $0 = backup.snapshot }
                 call.services.audit.record(.backupTaken, call.client, "took a backup at entry \(backup.index)")
+                var origin: BackupOrigin? = backup.origin
+                origin?.name(authorities: call.services.identity.certificates.current.authority)
                 return CreatedBackup(
                     bytes: backup.snapshot.count,
                     index: backup.index,
                     term: backup.term,
                     model: call.services.identity.model,
-                    origin: backup.origin,
+                    origin: origin,
                     seconds: UInt64(max(Date().timeIntervalSince1970, 0))
                 )
             },

@@ -1,5 +1,6 @@
 import Foundation
 import HoldfastController
+import HoldfastWire
 import NIOSSL
 import Testing
 
@@ -84,6 +85,36 @@ import Testing
         #expect(secret.objection(toFounding: list, now: start + 86_400) == nil)
         let objection = try #require(secret.objection(toFounding: list, now: start + 86_401))
         #expect(objection.contains("--from") && objection.contains("secret create"))
+    }
+
+    @Test("a secret restores no backup that is known to have another authority, unless the secret is new or later")
+    func foreignBackup() throws {
+        let start = Date(timeIntervalSince1970: 1_800_000_000)
+        func secret(day: Double, isFirst: Bool = false, model: String? = nil) throws -> ClusterSecret {
+            var secret = try ClusterSecret(
+                administratorToken: "t",
+                founders: isFirst ? ["a:1"] : nil,
+                now: start + day * 86_400
+            )
+            secret.model = model
+            return try JSONDecoder().decode(ClusterSecret.self, from: Data(secret.text().utf8))
+        }
+        let own = try secret(day: 5, isFirst: true)
+        let origin = BackupOrigin(position: .init(cluster: "1", time: 0), members: [])
+        let unnamed = BackupHeader(model: "own", seconds: 0, origin: origin)
+        var backup = unnamed
+        backup.origin?.name(authorities: own.authority.certificate)
+        let rows: [(secret: ClusterSecret, restores: Bool)] = [
+            (own, true), (try secret(day: 29, isFirst: true), true), (try secret(day: 28, isFirst: true), false),
+            (try secret(day: 6, model: "own"), true), (try secret(day: 4, model: "own"), false),
+            (try secret(day: 6, model: "other"), false), (try secret(day: 30, model: "other"), false),
+            (try secret(day: 6), true), (try secret(day: 4), false),
+        ]
+        let now = start + 30 * 86_400
+        for (number, row) in rows.enumerated() {
+            #expect((row.secret.objection(toRestoring: backup, now: now) == nil) == row.restores, "row \(number)")
+            #expect(row.secret.objection(toRestoring: unnamed, now: now) == nil)
+        }
     }
 
     @Test("an empty controller does not join an incompatible release")
