@@ -48,8 +48,8 @@ package struct Backup: Sendable {
         let time = self.header.seconds * 1_000_000
         guard now >= time || tokensAbove > self.state.lastToken.rawValue else {
             throw ConfigurationError(
-                "this host's clock is behind the time of the backup: correct the clock, or run 'holdfastd restore' "
-                    + "with --tokens-above and a token that the old cluster cannot have reached"
+                "this host's clock is behind the time of the backup: correct the clock, or add "
+                    + "--tokens-above with a token that the old cluster cannot have reached"
             )
         }
         let founding = Founding(date: now, tokensAbove: tokensAbove, salt: .random(in: .min ... .max))

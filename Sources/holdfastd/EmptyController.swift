@@ -19,6 +19,7 @@ struct EmptyController: Sendable {
     /// An operator's order to found a cluster. It is never stored.
     private struct Order: Sendable {
         let backup: Data?
+        let tokensAbove: UInt64
         /// Cancelled when the operator's command has ended.
         let cancellation: CancellationToken
         let outcome = FirstResult<Enrolment.Outcome>()
@@ -137,7 +138,7 @@ struct EmptyController: Sendable {
             self.state.withLock { $0 = .enrolling }
             do {
                 try await NIOThreadPool.singleton.runIfActive {
-                    try data.write { try self.writeNewCluster(to: $0, from: order.backup) }
+                    try data.write { try self.writeNewCluster(to: $0, for: order) }
                 }
             } catch {
                 order.outcome.complete(.success(.refused(reason: "\(error)")))
@@ -161,9 +162,9 @@ struct EmptyController: Sendable {
         return nil
     }
 
-    private func writeNewCluster(to folder: String, from backup: Data?) throws -> String {
-        var bootstrap = Bootstrap(directory: folder, controllers: [self.own])
-        bootstrap.backup = try backup.map { try Backup($0, name: "the backup") }
+    private func writeNewCluster(to folder: String, for order: Order) throws -> String {
+        var bootstrap = Bootstrap(directory: folder, controllers: [self.own], tokensAbove: order.tokensAbove)
+        bootstrap.backup = try order.backup.map { try Backup($0, name: "the backup") }
         try bootstrap.writeControllers(secret: self.secret)
         return "\(folder)/\(self.own.id)/data"
     }
@@ -213,8 +214,8 @@ struct EmptyController: Sendable {
     private func listen(on address: HostAndPort, socket: Int32? = nil) async throws -> HTTPServer {
         let handler = EnrolmentHandler {
             self.description
-        } found: { backup, cancellation in
-            let order = Order(backup: backup, cancellation: cancellation)
+        } found: { backup, tokensAbove, cancellation in
+            let order = Order(backup: backup, tokensAbove: tokensAbove, cancellation: cancellation)
             return self.orders.withLock { $0?.append(order) } == nil ? .clusterExists : try await order.outcome.value()
         }
         // Use the external certificate that the operator has configured, even though this controller has no data yet. A

@@ -18,11 +18,17 @@ package struct FoundingOrder {
     private let settings: ControllerConfiguration
     /// The path of a backup, or `-` for standard input.
     private let backup: String?
+    private let tokensAbove: UInt64
     /// Receives each new reason to wait.
     private let onWait: (String) -> Void
 
-    package init(_ settings: ControllerConfiguration, backup: String?, onWait: @escaping (String) -> Void) {
-        (self.settings, self.backup, self.onWait) = (settings, backup, onWait)
+    package init(
+        _ settings: ControllerConfiguration,
+        backup: String?,
+        tokensAbove: UInt64 = 0,
+        onWait: @escaping (String) -> Void
+    ) {
+        (self.settings, self.backup, self.tokensAbove, self.onWait) = (settings, backup, tokensAbove, onWait)
     }
 
     /// Returns the addresses of the new cluster's controllers when all have joined, or nil if a cluster exists.
@@ -87,7 +93,8 @@ package struct FoundingOrder {
         } catch {
             return .notYet(reason: "the controller on this host must run with the same secret (\(error))")
         }
-        do { return try await Enrolment.Method.create.call([:], on: client) } catch {
+        let parameters: JSONValue = ["tokens-above": .int(Int64(self.tokensAbove))]
+        do { return try await Enrolment.Method.create.call(parameters, on: client) } catch {
             throw ConfigurationError(
                 "the controller has not answered (\(error)): its log shows whether it has founded a cluster"
             )

@@ -13,7 +13,8 @@ import NIOPosix
 /// Answers the calls of `Enrolment`: those of controllers that have no data yet, and those of `holdfastd create`.
 package struct EnrolmentHandler: RPCHandler {
     /// Carries out an order to found a cluster. The token is cancelled when the caller has gone.
-    package typealias Found = @Sendable (_ backup: Data?, CancellationToken) async throws -> Enrolment.Outcome
+    package typealias Found =
+        @Sendable (_ backup: Data?, _ tokensAbove: UInt64, CancellationToken) async throws -> Enrolment.Outcome
 
     private let describe: @Sendable () -> Enrolment.Answer
     /// Adds the calling controller to the cluster. `nil` if this controller has no data yet either.
@@ -79,7 +80,8 @@ package struct EnrolmentHandler: RPCHandler {
                     reply.succeed()
                 case (.create, _, let found?):
                     let backup = self.upload.withLock { $0.isEmpty ? nil : $0 }
-                    reply.succeed(try await JSONValue(encoding: found(backup, self.cancellation)))
+                    let tokensAbove = UInt64(clamping: request.params["tokens-above"]?.int ?? 0)
+                    reply.succeed(try await JSONValue(encoding: found(backup, tokensAbove, self.cancellation)))
                 default: throw RPCFailure.notLeader(nil)
                 }
             } catch { reply.fail(error as? RPCFailure ?? .notValid("\(error)")) }

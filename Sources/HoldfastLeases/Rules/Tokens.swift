@@ -11,6 +11,9 @@ import HoldfastUtilities
 
 /// What distinguishes a new or restored cluster from all others.
 package struct Founding: Sendable {
+    /// Leaves space for the tokens of restored leases.
+    package static let largestFirstToken: UInt64 = FencingToken.largest - UInt64(LeaseLimits.heldLeases)
+
     /// In microseconds since 1970.
     let date: UInt64
     /// All fencing tokens of the cluster will be larger than this one.
@@ -19,7 +22,7 @@ package struct Founding: Sendable {
 
     package init(date: UInt64, tokensAbove: UInt64 = 0, salt: UInt64) {
         self.date = min(date, FencingToken.largestFromClock)
-        self.tokensAbove = min(tokensAbove, FencingToken.largestFromClock)
+        self.tokensAbove = min(tokensAbove, Self.largestFirstToken)
         self.salt = salt
     }
 
@@ -37,8 +40,7 @@ extension LeaseState {
 
     private init(_ founding: Founding, tokenOffset: UInt64) {
         let offset = max(tokenOffset, founding.tokensAbove.distance(above: founding.date))
-        // Leave space for the tokens of restored leases.
-        let last = min(founding.date + offset, FencingToken.largest - UInt64(LeaseLimits.heldLeases))
+        let last = min(founding.date + offset, Founding.largestFirstToken)
         self.init(lastToken: FencingToken(last))
         self.formats = .newest
         self.tokenOffset = min(offset, last)

@@ -1,5 +1,6 @@
 import ArgumentParser
 import HoldfastCommandLine
+import HoldfastLeases
 
 struct CreateCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -12,7 +13,7 @@ struct CreateCommand: AsyncParsableCommand {
             If the controllers had data, check their volumes first: a new cluster knows nothing of the leases that are held. \
             A restored cluster grants nothing until 'holdfast cluster open'.
 
-            If a cluster exists, nothing changes. The exit status is then 0, or 1 with --from.
+            If a cluster exists, nothing changes. The exit status is then 0, or 1 with --from or --tokens-above.
             """
     )
 
@@ -25,12 +26,16 @@ struct CreateCommand: AsyncParsableCommand {
     )
     var from: String?
 
+    @OptionGroup var tokens: TokenOptions
+
     @concurrent func run() async throws {
         let members: [String]?
         do {
             let settings = try ControllerConfiguration.current(path: self.config)
-            members = try await FoundingOrder(settings, backup: self.from) { Terminal.printError("waiting: \($0)") }
-                .give()
+            members = try await FoundingOrder(settings, backup: self.from, tokensAbove: self.tokens.tokensAbove) {
+                Terminal.printError("waiting: \($0)")
+            }
+            .give()
         } catch {
             Terminal.printError("\(error)")
             throw ExitCode.failure
@@ -39,6 +44,11 @@ struct CreateCommand: AsyncParsableCommand {
         case (let members?, nil): print("founded a cluster of \(members)")
         case (let members?, _):
             print("restored a cluster of \(members). It grants nothing until 'holdfast cluster open --wait TIME'")
+        case (nil, nil) where self.tokens.tokensAbove > 0:
+            Terminal.printError(
+                "a cluster already exists, and keeps its tokens: to raise them, restore a backup with --tokens-above"
+            )
+            throw ExitCode.failure
         case (nil, nil): Terminal.printError("unchanged: a cluster already exists")
         case (nil, _):
             Terminal.printError(
@@ -46,6 +56,22 @@ struct CreateCommand: AsyncParsableCommand {
                     + "stop all controllers, move their data away, and start them again"
             )
             throw ExitCode.failure
+        }
+    }
+}
+
+struct TokenOptions: ParsableArguments {
+    @Option(
+        help: ArgumentHelp(
+            "Use only fencing tokens above this one. Necessary if this host's clock is behind the one of an earlier cluster.",
+            valueName: "token"
+        )
+    )
+    var tokensAbove: UInt64 = 0
+
+    func validate() throws {
+        guard self.tokensAbove <= Founding.largestFirstToken else {
+            throw ValidationError("--tokens-above can be at most \(Founding.largestFirstToken)")
         }
     }
 }

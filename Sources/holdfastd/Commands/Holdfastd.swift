@@ -219,17 +219,7 @@ struct NewClusterOptions: ParsableArguments {
     @Flag(help: "Allow 'holdfast engine fail' on these controllers. For tests and drills only.")
     var faultInjection = false
 
-    @Option(
-        help: ArgumentHelp(
-            "Use only fencing tokens above this one. Necessary if this host's clock is behind the one of an earlier cluster.",
-            valueName: "token"
-        )
-    )
-    var tokensAbove: UInt64 = 0
-
-    func validate() throws {
-        guard self.tokensAbove < 1 << 52 else { throw ValidationError("--tokens-above must be less than \(1 << 52)") }
-    }
+    @OptionGroup var tokens: TokenOptions
 
     func write(from backup: String?) throws {
         umask(0o077)
@@ -237,7 +227,7 @@ struct NewClusterOptions: ParsableArguments {
             directory: URL(filePath: self.directory).standardizedFileURL.path,
             controllers: self.controllers.map(\.controller),
             faultInjection: self.faultInjection,
-            tokensAbove: self.tokensAbove
+            tokensAbove: self.tokens.tokensAbove
         )
         do {
             bootstrap.backup = try backup.map(Backup.init(path:))

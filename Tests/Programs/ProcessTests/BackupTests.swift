@@ -125,6 +125,10 @@ import Testing
                         [ $next -gt $last ]
                         last=$next
                     done
+                    restore 'backup --tokens-above 9000000000000000'
+                    [ $(token d) -gt 9000000000000000 ]
+                    fails 1 holdfastd create --config main.json --tokens-above 9000000000000001
+                    fails 64 holdfastd create --config main.json --tokens-above $((1 << 53))
                     """
             )
         }
