@@ -88,7 +88,7 @@ package indirect enum LeaseCommand: Hashable, Sendable {
     /// Adds or removes a model. The command has no effect unless `version` is the current `AccountTable.version`. A
     /// removal also has none while the model has held or pinned leases.
     case changeModel(String, to: StoredModel?, version: UInt64)
-    /// Changes the `Restoration` of a restored cluster. The result is `notHeld` if that has no effect.
+    /// Changes the cluster's `Restoration`. The result is `notHeld` if that has no effect.
     case changeRestoration(Restoration.Change)
 
     /// The lease of the command, if it has one.
@@ -191,13 +191,16 @@ package struct LeaseBatch: Hashable, Sendable {
     /// Version 9 adds `LeaseCommand.rotateToken`. It also changes a rule for leases that are granted to a waiting
     /// candidate: pins keep such a lease from expiring only after the new holder has claimed or extended it.
     ///
-    /// The first entry of version 10 switches the state to the rules of `LeaseState.hasRulesOfVersion10`.
+    /// The first entry of version 10 switches the state to the rules of `LeaseState.hasRulesOfVersion10`. With
+    /// version 11, a cluster can close again, and keeps a `ServiceRecord`.
     package var version: UInt8
 
     /// The oldest version of the log entry format that can encode these operations.
     package var oldestVersion: UInt8 {
         self.operations.reduce(8) { version, operation in
             switch operation.command {
+            case .changeRestoration(.close): max(version, 11)
+            case .changeRestoration(.open(_, let forced)) where !forced.isEmpty: max(version, 11)
             case .changeRestoration: max(version, 10)
             case .rotateToken: max(version, 9)
             default: version

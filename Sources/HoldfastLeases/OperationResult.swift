@@ -48,7 +48,7 @@ package enum OperationResult: Hashable, Sendable {
     case pinned(Bool)
     /// An account, a model or the `Restoration` has changed.
     case accountChanged
-    /// The claim or extension had no effect, because the cluster was restored and grants nothing yet.
+    /// The claim or extension had no effect, because the cluster grants nothing until it is open.
     case closed(Closed)
     /// The operation was not applied and never will be. Either its time limit `notAfter` has passed, or an earlier
     /// `resolve` has reported that it will never be applied.

@@ -101,16 +101,25 @@ extension ClusterView {
             )
         }
         if let closed = self.leader?.report?.closed {
-            alarms.append(
-                Alarm(
-                    alert: "ClusterClosed",
-                    isCritical: closed == .untilOpened,
-                    text: "The cluster was restored, and grants no leases yet.",
-                    remedy: closed == .untilOpened
-                        ? "Unless this is only a practice, run 'holdfast cluster open --wait TIME'."
-                        : "It waits until the old holders have stopped. 'holdfast status' shows how long."
-                )
-            )
+            let (text, remedy): (String, String) =
+                switch closed {
+                case .untilOpened:
+                    (
+                        "The cluster was restored, and grants no leases yet.",
+                        "Unless this is only a practice, run 'holdfast cluster open --wait TIME'."
+                    )
+                case .byRival(let address):
+                    (
+                        "The cluster is closed, because the one at \(address) grants the same leases.",
+                        "Stop one of them. To keep this one, then run 'holdfast cluster open --wait TIME'. With --force, it overrides the other one."
+                    )
+                case .waiting:
+                    (
+                        "The cluster grants no leases yet.",
+                        "It waits until the old holders have stopped. 'holdfast status' shows how long."
+                    )
+                }
+            alarms.append(Alarm(alert: "ClusterClosed", isCritical: closed.needsOpening, text: text, remedy: remedy))
         }
         if self.history.current.showsOverload || self.history.periods.last?.showsOverload == true {
             alarms.append(

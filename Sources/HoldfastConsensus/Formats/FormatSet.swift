@@ -14,6 +14,7 @@ package struct FormatSet: Sendable, Hashable, Comparable {
     private static let all: [FormatSet] = [
         FormatSet(logEntry: 9, snapshot: 8, peerProtocol: 5),
         FormatSet(logEntry: 10, snapshot: 9, peerProtocol: 6),
+        FormatSet(logEntry: 11, snapshot: 10, peerProtocol: 7),
     ]
     /// The oldest set that this release writes. It reads some older versions too; see `FormatVersion`.
     package static let oldest: FormatSet = Self.all[0]

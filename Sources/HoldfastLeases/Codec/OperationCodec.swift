@@ -28,7 +28,7 @@ extension LeaseCommand {
     private enum Tag: UInt8 {
         case claim = 1
         case candidate, extend, revoke, pin, unpin, resolve, changeAccount, changeModel, rotateToken
-        case open, predecessorEnded
+        case open, predecessorEnded, forcedOpen, close
     }
 
     func encode(into bytes: inout [UInt8]) {
@@ -84,9 +84,13 @@ extension LeaseCommand {
             bytes.append(flag: model != nil)
             model?.encode(into: &bytes)
             bytes.append(varint: version)
-        case .changeRestoration(.open(let wait)):
-            bytes.append(Tag.open.rawValue)
+        case .changeRestoration(.open(let wait, let forced)):
+            bytes.append((forced.isEmpty ? Tag.open : Tag.forcedOpen).rawValue)
             bytes.append(varint: wait)
+            if !forced.isEmpty { bytes.append(addresses: forced) }
+        case .changeRestoration(.close(let rival)):
+            bytes.append(Tag.close.rawValue)
+            bytes.append(rival)
         case .changeRestoration(.predecessorEnded(let address)):
             bytes.append(Tag.predecessorEnded.rawValue)
             bytes.append(text: address)
@@ -139,6 +143,11 @@ extension LeaseCommand {
             let model = try reader.flag("model") ? StoredModel(from: &reader) : nil
             self = .changeModel(name, to: model, version: try reader.varint("version"))
         case .open: self = .changeRestoration(.open(waitMilliseconds: try reader.varint("wait")))
+        case .forcedOpen:
+            let (wait, forced): (UInt64, [String]) = try (reader.varint("wait"), reader.addresses())
+            try reader.require(!forced.isEmpty, "addresses")
+            self = .changeRestoration(.open(waitMilliseconds: wait, forced: forced))
+        case .close: self = .changeRestoration(.close(rival: try reader.predecessors()))
         case .predecessorEnded: self = .changeRestoration(.predecessorEnded(peerAddress: try reader.text("address")))
         }
     }

@@ -17,6 +17,9 @@ extension OperationResult {
             bytes.append(14)
         case .closed(.untilOpened):
             bytes.append(16)
+        case .closed(.byRival(let address)):
+            bytes.append(18)
+            bytes.append(text: address)
         case .closed(.waiting(let milliseconds)):
             bytes.append(17)
             bytes.append(varint: milliseconds)
@@ -77,6 +80,7 @@ extension OperationResult {
         case 14: self = .accountChanged
         case 16: self = .closed(.untilOpened)
         case 17: self = .closed(.waiting(milliseconds: try reader.varint("remaining time")))
+        case 18: self = .closed(.byRival(address: try reader.text("address")))
         default: throw reader.error(.unknownTag, "result")
         }
     }

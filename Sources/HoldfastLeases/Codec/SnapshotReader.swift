@@ -61,7 +61,13 @@ private struct SnapshotReader {
         if self.version >= 9 {
             state.tokenOffset = try self.bytes.varint("token offset", atMost: FencingToken.largest)
             state.removedModels = try RemovedModels(from: &self.bytes)
-            if try self.bytes.flag("restoration") { state.restoration = try Restoration(from: &self.bytes) }
+            if try self.bytes.flag("restoration") {
+                state.restoration = try Restoration(from: &self.bytes, snapshot: self.version)
+            }
+        }
+        if self.version >= 10 {
+            state.service.since = GlobalTime(milliseconds: try self.bytes.varint("end of the last outage"))
+            state.service.lastDate = try self.bytes.varint("last date")
         }
         try self.bytes.finish("snapshot")
         return state

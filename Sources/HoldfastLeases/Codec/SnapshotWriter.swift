@@ -100,7 +100,11 @@ extension LeaseState {
             bytes.append(varint: self.tokenOffset)
             self.removedModels.encode(into: &bytes)
             bytes.append(flag: self.restoration != nil)
-            self.restoration?.encode(into: &bytes)
+            self.restoration?.encode(into: &bytes, snapshot: self.formats.snapshot)
+        }
+        if self.formats.snapshot >= 10 {
+            bytes.append(varint: self.service.since.milliseconds)
+            bytes.append(varint: self.service.lastDate)
         }
         bytes.append(word: bytes.withUnsafeBytes(Self.snapshotChecksum))
         return bytes

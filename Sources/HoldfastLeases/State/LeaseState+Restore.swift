@@ -18,6 +18,7 @@ extension LeaseState {
     ) -> LeaseState {
         var new = LeaseState(founding, after: self, backupDate: backupDate)
         new.restoration = Restoration(of: self, backupDate: backupDate, members: members)
+        let firstToken: UInt64 = new.lastToken.rawValue
         for (key, entities) in self.table.pins { new.table.setPins(entities, of: key) }
         for (key, lease) in self.allLeases where key.namespace != LeaseNamespace.session {
             new.lastToken.rawValue += 1
@@ -28,6 +29,7 @@ extension LeaseState {
             )
             new.table.insert(key, holder: lease.holder, record)
         }
+        new.restoration?.restoredTokens = firstToken...new.lastToken.rawValue
         (new.accounts, new.removedModels) = (self.accounts, self.removedModels)
         new.accounts.accounts = self.accounts.accounts.filter { keepsAccount($0.key) }
         new.accounts.oldTokens = [:]

@@ -21,8 +21,9 @@ package struct LeaseState: Sendable {
     package internal(set) var history = LeaseHistory()
     package internal(set) var accounts = AccountTable()
     var removedModels = RemovedModels()
-    /// Nil unless the cluster was restored from a backup.
+    /// Nil unless the cluster was restored from a backup, or was closed by another one.
     package internal(set) var restoration: Restoration?
+    var service = ServiceRecord()
     /// A number that differs between clusters. A client that watches leases gets its cursor as a log index plus this
     /// number. So a cursor from an earlier cluster is not mistaken for a position in this cluster.
     package internal(set) var cursorBase: UInt64 = 0

@@ -65,7 +65,10 @@ struct Contents {
                 "rotate \(name) at version \(version): \(Self.text(account)), keep \(oldHash) for \(duration)"
             case .changeModel(let name, let model, let version):
                 "model \(name) at version \(version): \(model.map(Self.text) ?? "none")"
-            case .changeRestoration(.open(let wait)): "open after \(wait)"
+            case .changeRestoration(.open(let wait, let forced)):
+                "open after \(wait)" + forced.map { ", forced over \($0)" }.joined()
+            case .changeRestoration(.close(let rival)):
+                "close because of \(rival.map { "\($0.address),\($0.peerAddress)" })"
             case .changeRestoration(.predecessorEnded(let address)): "the predecessor at \(address) has ended"
             }
         let token = operation.token.map { ", if token \($0.rawValue)" } ?? ""

@@ -431,7 +431,11 @@ struct LeaseChecker {
     // MARK: Commands
 
     private mutating func changedRestoration(_ change: Restoration.Change) {
-        guard case .open(let wait) = change, self.globalTime < self.grantsBegin else { return }
+        if case .close = change {
+            (self.grantsBegin, self.candidates) = (.distantFuture, [:])
+            self.totals[.closings] += 1
+        }
+        guard case .open(let wait, _) = change, self.globalTime < self.grantsBegin else { return }
         self.grantsBegin = self.globalTime.advanced(byMilliseconds: wait)
     }
 

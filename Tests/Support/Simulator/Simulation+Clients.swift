@@ -66,6 +66,9 @@ extension Simulation {
         if index == 8, self.leases.globalTime < self.leases.grantsBegin, self.random.chance(permille: 300) {
             return .changeRestoration(.open(waitMilliseconds: self.random.pick(0...2_000)))
         }
+        if index == 8, self.beginsRestored, self.now < self.healAt / 2, self.random.chance(permille: 50) {
+            return .changeRestoration(.close(rival: [Restoration.Predecessor(address: "rival", peerAddress: nil)]))
+        }
         if index == 9, self.options.seed.isMultiple(of: 2), self.random.chance(permille: 100) {
             let account = StoredAccount.active(.user, tokenHash: "\(client.operations)", models: [0])
             let version = self.leases.accounts.version

@@ -15,7 +15,8 @@ extension Simulation {
         }
         let isFirstStart = self.now == 0
         let isOld = self.mixesReleases && (isFirstStart || mayGoBack && self.random.chance(permille: 200))
-        controller.formats = isOld && !self.hasProposedNewestFormats ? .oldest : .newest
+        let previous: FormatSet = .of(logEntry: FormatSet.newest.logEntry - 1)
+        controller.formats = isOld && !self.hasProposedNewestFormats ? previous : .newest
         if controller.formats == .newest { controller.wasUpgraded = true }
     }
 

@@ -175,7 +175,7 @@ package final class Simulation {
     }
 
     /// Whether the cluster was restored from a backup, so that one of the clients must open it.
-    private var beginsRestored: Bool {
+    var beginsRestored: Bool {
         self.options.seed % 8 == 3 && !self.options.runsPrograms && !self.options.isCalm
     }
 

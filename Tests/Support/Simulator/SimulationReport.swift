@@ -164,6 +164,7 @@ package struct SimulationTotals: Sendable, Hashable {
         case lostDisks = "lost disks"
         case acceptedCopies = "accepted copies of disks"
         case backups
+        case closings = "closings after a meeting"
         case claimsWhileClosed = "claims in a closed cluster"
         case unconfirmedExpiries = "expiries of unconfirmed pinned leases"
         case rotations

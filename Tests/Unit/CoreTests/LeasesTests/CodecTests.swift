@@ -99,13 +99,13 @@ import Testing
     @Test("unknown versions, kinds and flags cause different errors")
     func unknown() {
         var bytes = LeaseBatch(clock: at(1), operations: [Self.operations[3]]).encoded()
-        for version: UInt8 in [0, 7, 11] {
+        for version: UInt8 in [0, 7, 12] {
             bytes[2] = version
             #expect(Self.code { () throws(LeaseCodecError) in try LeaseBatch(decoding: bytes) } == .unknownVersion)
         }
         bytes[0] = 0
         #expect(Self.code { () throws(LeaseCodecError) in try LeaseBatch(decoding: bytes) } == .notRecognised)
-        for tag: UInt8 in [0, 18, 255] {
+        for tag: UInt8 in [0, 20, 255] {
             #expect(Self.code { () throws(LeaseCodecError) in try OperationResult(decoding: [tag]) } == .unknownTag)
         }
         #expect(Self.code { () throws(LeaseCodecError) in try OperationResult(decoding: [6, 2]) } == .unknownTag)
@@ -192,7 +192,7 @@ import Testing
 
     @Test("errors describe the problem, its position and a remedy")
     func description() throws {
-        let error = try #require(throws: LeaseCodecError.self) { try LeaseBatch(decoding: [0x4c, 0x42, 11]) }
+        let error = try #require(throws: LeaseCodecError.self) { try LeaseBatch(decoding: [0x4c, 0x42, 12]) }
         #expect(
             "\(error)"
                 == "invalid lease data: unknown-version at byte 3 (batch); another release wrote it; upgrade this "

@@ -55,6 +55,74 @@ import Testing
         #expect(scene.state.lease(key("free"))?.holder == "c")
     }
 
+    @Test("guarantee 1: a cluster that has met another one grants nothing, not even to a candidate, until it is opened")
+    func closing() throws {
+        var scene = Scene()
+        scene.claim(by: "a", for: 5_000)
+        scene.apply(.candidate(key("db"), holder: "b", milliseconds: 60_000, priority: 0, requestsHandover: false))
+        let rival = Self.members("x", "y")
+        for _ in 1...2 { #expect(scene.apply(.changeRestoration(.close(rival: rival))) == .accountChanged) }
+        scene.state = try LeaseState(decoding: scene.state.encodedSnapshot())
+        #expect(
+            scene.extend(by: "a") == .closed(.byRival(address: "x:1"))
+                && scene.state.restoration?.oldClusters == [rival]
+        )
+        scene.tick(6_000)
+        #expect(scene.state.count == 0)
+
+        scene.apply(.changeRestoration(.open(waitMilliseconds: 1_000, forced: ["x:2", "y:2"])))
+        scene.apply(.changeRestoration(.open(waitMilliseconds: 0)))
+        scene.apply(.changeRestoration(.predecessorEnded(peerAddress: "x:2")))
+        scene.state = try LeaseState(decoding: scene.state.encodedSnapshot())
+        #expect(scene.state.closed == nil && scene.state.restoration?.forced == ["y:2"])
+        scene.apply(.changeRestoration(.close(rival: rival)))
+        #expect(scene.state.restoration?.forced == [], "an old consent must not outlast a closing")
+    }
+
+    @Test("an entry of version 10 can neither close a cluster nor force its opening")
+    func olderFormats() throws {
+        for change in [Restoration.Change.close(rival: Self.members("x")), .open(waitMilliseconds: 1, forced: ["x:2"])]
+        {
+            let operation = LeaseOperation(
+                id: OperationID(high: 1, low: 1),
+                notAfter: .zero,
+                command: .changeRestoration(change)
+            )
+            var batch = LeaseBatch(clock: .zero, operations: [operation], version: 11)
+            #expect(try LeaseBatch(decoding: batch.encoded()) == batch)
+            batch.version = 10
+            #expect(throws: LeaseCodecError.self) { try LeaseBatch(decoding: batch.encoded()) }
+        }
+    }
+
+    @Test("the leases of a backup do not count as holders")
+    func holders() throws {
+        var scene = Scene()
+        #expect(!scene.state.hasHolders)
+        scene.claim(by: "a", for: 600_000)
+        #expect(scene.state.hasHolders)
+        try self.restore(&scene)
+        #expect(!scene.state.hasHolders)
+        scene.apply(.changeRestoration(.open(waitMilliseconds: 0)))
+        scene.claim("new", by: "b")
+        #expect(scene.state.hasHolders)
+    }
+
+    @Test("a cluster has served for a minute unless it lacked a leader for more than 15 s")
+    func service() throws {
+        var state = LeaseState(Founding(date: 0, salt: 0))
+        let rows: [(clock: UInt64, leaderless: UInt64, hasServed: Bool)] = [
+            (0, 0, false), (59_999, 0, false), (60_000, 0, true), (61_000, 15_000, true), (62_000, 30_001, false),
+            (121_999, 30_001, false), (122_000, 30_001, true),
+        ]
+        for row in rows {
+            let date = 1_800_000_000_000 + row.clock + row.leaderless
+            _ = state.apply(LeaseBatch(clock: GlobalTime(milliseconds: row.clock), date: date, operations: []))
+            state = try LeaseState(decoding: state.encodedSnapshot())
+            #expect(state.hasServedForAMinute == row.hasServed, "\(row)")
+        }
+    }
+
     @Test("the wait can last as long as the longest lease")
     func longestWait() throws {
         var scene = Scene()

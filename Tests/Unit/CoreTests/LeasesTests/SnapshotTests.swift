@@ -111,7 +111,7 @@ import Testing
     @Test("unknown versions and other files cause different errors")
     func version() {
         var bytes = Self.full().encodedSnapshot()
-        for version: UInt8 in [0, 6, 10] {
+        for version: UInt8 in [0, 6, 11] {
             bytes[4] = version
             #expect(Self.code(bytes) == .unknownVersion)
         }

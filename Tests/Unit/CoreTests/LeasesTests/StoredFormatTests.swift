@@ -1,3 +1,4 @@
+import HoldfastConsensus
 import Testing
 
 @testable import HoldfastLeases
@@ -144,6 +145,8 @@ import Testing
         let members = ["a", "b"].map { Restoration.Predecessor(address: "\($0):1", peerAddress: "\($0):2") }
         let founding = Founding(date: 1_800_000_000_000_000, salt: 7)
         var state = LeaseState().restored(founding, backupDate: 1_790_000_000_000_000, members: members)
+        state.formats = .of(logEntry: 10)
+        state.restoration?.restoredTokens = 0...0
         _ = state.apply(Self.restoredBatch)
         var entry = Self.bytes(Self.restoredEntry)
         try #require(try LeaseBatch(decoding: entry) == Self.restoredBatch)
@@ -159,7 +162,7 @@ import Testing
     func writtenVersions() throws {
         var state = try LeaseState(decoding: Self.bytes(Self.newSnapshot))
         #expect(state.encodedSnapshot() == Self.bytes(Self.newSnapshot))
-        for (entry, snapshot) in [(9, 8), (10, 9), (9, 9)] as [(UInt8, UInt8)] {
+        for (entry, snapshot) in [(9, 8), (10, 9), (9, 9), (11, 10), (10, 10)] as [(UInt8, UInt8)] {
             _ = state.apply(LeaseBatch(clock: .zero, operations: [], version: entry))
             state = try LeaseState(decoding: state.encodedSnapshot())
             #expect(state.encodedSnapshot().starts(with: Array("HFLS".utf8) + [snapshot]))
