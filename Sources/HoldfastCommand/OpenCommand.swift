@@ -6,13 +6,14 @@ import HoldfastWire
 struct OpenCommand: ClusterCommand {
     static let configuration = CommandConfiguration(
         commandName: "open",
-        abstract: "Let a restored cluster grant leases, and end the cluster that it replaces.",
+        abstract: "Let a closed cluster grant leases, and end the cluster that it replaces.",
         discussion: """
             A restored cluster does not know the leases that were granted after its backup, so it is closed. This command first \
-            calls the old controllers that the backup names. If the cluster has their secret, it ends them for good, also when \
-            they return later. They keep their data.
+            calls the old controllers that the backup names. If the cluster has their secret, it ends them for good when they \
+            return. They keep their data.
 
-            Never open a cluster that you have restored for practice. Until grants begin, you can repeat the command with another wait.
+            If two clusters meet while the older one is serving, one of them closes instead, and this command opens it again. \
+            Until grants begin, you can repeat the command with another wait.
             """
     )
 
@@ -28,7 +29,10 @@ struct OpenCommand: ClusterCommand {
     @Flag(help: "Open the cluster although some old controllers do not answer, or the backup names none.")
     var yes = false
 
-    @Flag(help: "Open the cluster although the old one still has a leader. A lease can then have two holders.")
+    @Flag(
+        help:
+            "Open the cluster although another one still has a leader, and override the controllers that answer. A lease can then have two holders."
+    )
     var force = false
 
     @OptionGroup var output: OutputOptions

@@ -111,11 +111,16 @@ struct APIRouter: Sendable {
         } catch {
             var headers = HTTPHeaders()
             if case .refused(let refusal?) = error.code { headers.add(name: Refusal.header, value: refusal.rawValue) }
-            // The caller may belong to the cluster that this one has replaced.
-            if self.services.raft.current?.read({ $0.closed != .untilOpened }) == true,
-                let text = identity.introduction(for: identity.ownAddresses)?.text
-            {
-                headers.add(name: Succession.Introduction.header, value: text)
+            // A replaced controller of release 1.0.0-rc.3 makes no other call from which it could learn of this cluster.
+            if let base: UInt64 = self.services.raft.current?.read({
+                $0.closed?.needsOpening == true ? nil : $0.cursorBase
+            }) {
+                let own: Succession.Introduction? = .init(
+                    model: identity.model,
+                    cursorBase: base,
+                    addresses: identity.ownAddresses
+                )
+                headers.add(contentsOf: own.headers)
             }
             return .respond(HTTPResponse(.forbidden, error.message, headers: headers))
         }

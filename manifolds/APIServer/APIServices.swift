@@ -67,7 +67,7 @@ final class APIServices: Sendable {
     /// Whether this controller can serve and has caught up with the leader, according to its local status.
     var isCaughtUp: Bool {
         guard let status = self.raft.current?.status else { return false }
-        return status.isCaughtUp && (status.role != .leader || status.isServing) && self.health.canServe
+        return status.isCurrent && self.health.canServe
     }
 
     /// The global time according to this controller's replica. `nil` while Raft is not running or has applied nothing.

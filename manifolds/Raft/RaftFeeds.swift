@@ -24,13 +24,21 @@ final class StatusFeed: Sendable {
     /// same order. `onTermination` never acquires this lock.
     private let order = Locked(())
 
-    init(_ status: RaftStatus) { self.state = Locked(State(status: status)) }
+    init(_ status: RaftStatus) {
+        var status: RaftStatus = status
+        status.replica = .starting(since: .sinceBoot())
+        self.state = Locked(State(status: status))
+    }
 
     var current: RaftStatus { self.state.withLock { $0.status } }
 
-    /// Replaces the status. Observers are not notified if only the log indexes have changed.
+    /// Replaces the status, and sets its `replica`. Observers are not notified if only the log indexes have changed.
     func publish(_ status: RaftStatus) {
         self.order.withLock { _ in
+            var status: RaftStatus = status
+            let previous: RaftStatus.Replica = self.current.replica
+            status.replica =
+                status.isCurrent ? .current : previous == .current ? .outdated(since: .sinceBoot()) : previous
             let observers = self.state.withLock { state in
                 defer { state.status = status }
                 return status.isVisiblyDifferent(from: state.status) ? Array(state.observers.values) : []

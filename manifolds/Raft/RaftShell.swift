@@ -40,8 +40,6 @@ final class RaftShell {
         var halted: (NodeHalt) -> Void
         /// Called with the list of the cluster's members whenever a change of that list has been committed.
         var membersChanged: (ClusterConfiguration) -> Void = { _ in }
-        /// Called with the `cursorBase` of each snapshot that was loaded from the disk or received from the leader.
-        var snapshotLoaded: (UInt64) -> Void = { _ in }
         /// Records which log entries each controller has stored, to detect a disk that was replaced by an old copy.
         /// Also contains the last entry that the other controllers expect this controller to have.
         var starts: StartHistory?
@@ -106,7 +104,6 @@ final class RaftShell {
         self.proposer = Proposer(operationLimit: parts.limits.operations, firstTime: parts.firstTime)
         self.node = node
         self.parts = parts
-        if self.node.log.snapshot != nil { parts.snapshotLoaded(self.node.machine.replica.cursorBase) }
     }
 
     var now: Milliseconds { Milliseconds(clamping: Uptime.sinceBoot().wholeMilliseconds) }
@@ -284,7 +281,6 @@ final class RaftShell {
         case .statusChanged(let status): self.statusChanged(status)
         case .restored(let index):
             self.parts.logger.info("installed the leader's snapshot", metadata: ["index": "\(index)"])
-            self.parts.snapshotLoaded(self.node.machine.replica.cursorBase)
             fallthrough
         case .replayed(let index):
             self.parts.events.publish(

@@ -230,7 +230,6 @@ package struct RaftWorker: ReportingWorker {
                     logger: logger,
                     halted: halted,
                     membersChanged: { self.updateMembers($0, logger) },
-                    snapshotLoaded: { base in self.identity.updateSuccession { $0.cursorBase = base } },
                     starts: self.identity.starts,
                     isConnected: { self.links.isConnected(to: $0.rawValue) },
                     formats: { self.links.formats(of: $0.rawValue) }

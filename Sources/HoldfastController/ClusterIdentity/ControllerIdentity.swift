@@ -12,7 +12,6 @@ package struct ControllerIdentity: Sendable {
     /// an older copy. `nil` if the controller has no data directory, as in tests.
     package var starts: StartHistory?
     package let certificates: CertificateStore
-    let succession: Locked<Succession>
 
     /// The TLS context for a new connection to the API server. Clients can connect without a certificate. But if a
     /// client sends a certificate, this cluster's authority must have issued it.
@@ -48,7 +47,6 @@ package struct ControllerIdentity: Sendable {
     ) throws(IdentityError) {
         self.cluster = cluster
         self.members = MemberList(cluster, files: files)
-        self.succession = Locked(Succession(model: cluster.model))
         let current = try Certificates(cluster: cluster, authority: authority, controller: controller, now: now)
         self.certificates = CertificateStore(current, cluster: cluster, files: files)
     }

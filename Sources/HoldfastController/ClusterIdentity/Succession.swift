@@ -1,19 +1,20 @@
 import FoundationEssentials
-import HoldfastUtilities
+import HoldfastWire
 package import NIOSSL
 
-/// Detects that a restored cluster has replaced this controller's cluster.
+/// The protocol that keeps two clusters from granting the same leases.
 ///
-/// A cluster replaces another one if it has the same authority and the same first model, and was founded later. TLS
-/// checks the authority. `LeaseState.cursorBase` shows the order of the foundings.
+/// It applies to clusters with the same authority and the same first model. TLS checks the authority. An open cluster
+/// calls the members of the clusters that it replaces, and every controller calls the members to which it has no link,
+/// because a restored cluster may use their addresses.
 ///
-/// A restored cluster introduces itself only after an operator has opened it: to each controller of another cluster
-/// that dials it, and to the members that its backup names, which it calls at `path`.
-package struct Succession: Sendable {
+/// The first call only asks for the other controller's `Introduction`. If `Standing.effect` concerns that controller, a
+/// second call brings it the caller's introduction.
+package enum Succession {
     package static let path = "/succession"
-    /// How often a restored cluster calls the old controllers.
+    /// How often a controller repeats its calls.
     package static let callInterval = Duration.seconds(1)
-    /// How long a restarted controller waits for such a call before it starts an election.
+    /// How long a restarted controller waits for a call before it starts an election.
     package static let pauseAfterRestart = Self.callInterval * 2
 
     /// What a controller says about itself to a controller of another cluster.
@@ -21,14 +22,16 @@ package struct Succession: Sendable {
         /// The header that contains `text`.
         package static let header = "holdfast-cluster"
 
-        package var model: String
-        package var cursorBase: UInt64
+        private let model: String
+        private let cursorBase: UInt64
         /// The addresses at which the connection is meant to end: in an answer those of the controller itself, and in a
-        /// call that of the old member.
-        package var addresses: [String]
+        /// call the one that was called.
+        private let addresses: [String]
+        /// Nil in release 1.0.0-rc.3, which introduces only open clusters.
+        package var standing: Standing?
 
-        package init(model: String, cursorBase: UInt64, addresses: [String]) {
-            (self.model, self.cursorBase, self.addresses) = (model, cursorBase, addresses)
+        package init(model: String, cursorBase: UInt64, addresses: [String], standing: Standing? = nil) {
+            (self.model, self.cursorBase, self.addresses, self.standing) = (model, cursorBase, addresses, standing)
         }
 
         package init?(text: String) {
@@ -37,50 +40,24 @@ package struct Succession: Sendable {
         }
 
         package var text: String? { try? String(decoding: JSONEncoder().encode(self), as: UTF8.self) }
+
+        /// Returns the standing if the controller has this model, and names one of the addresses at which the connection
+        /// has ended. Otherwise stale DNS could lead to another cluster.
+        package func standing(model: String, at addresses: [String]) -> Standing? {
+            guard self.model == model, addresses.contains(where: self.addresses.contains) else { return nil }
+            if let standing: Standing = self.standing { return standing }
+            // Release 1.0.0-rc.3 ignores the answer, so it neither closes nor shuts down.
+            var standing = Standing(cursorBase: self.cursorBase, members: [MemberAddress(id: 0, address: "an unknown address")])
+            standing.isServing = true
+            return standing
+        }
     }
-
-    private let model: String
-    /// That of this controller's own cluster. Nil until Raft has loaded or received a snapshot.
-    package var cursorBase: UInt64?
-    /// The largest `cursorBase` of the clusters that were found in place of a member.
-    private var latestFound: UInt64 = 0
-
-    package init(model: String) { self.model = model }
-
-    /// Records the controller at the other end of a connection to `address`, which is the address of a member.
-    ///
-    /// The controller counts only if it names that address too. Otherwise stale DNS could lead to another cluster.
-    package mutating func found(_ other: Introduction, at address: String) {
-        guard other.model == self.model, other.addresses.contains(address) else { return }
-        self.latestFound = max(self.latestFound, other.cursorBase)
-    }
-
-    package var isReplaced: Bool { self.cursorBase.map { $0 < self.latestFound } ?? false }
 }
 
 extension ControllerIdentity {
     /// The addresses that this controller has as a member.
     package var ownAddresses: [String] {
         self.controllers.first { $0.id == self.id }.map { [$0.address, $0.peerAddress].compactMap(\.self) } ?? []
-    }
-
-    /// Returns nil until this controller knows when its cluster was founded.
-    package func introduction(for addresses: [String]) -> Succession.Introduction? {
-        self.succession.withLock { $0.cursorBase }.map {
-            Succession.Introduction(model: self.model, cursorBase: $0, addresses: addresses)
-        }
-    }
-
-    /// Changes `succession`, and ends this controller for good if its cluster turns out to be replaced. Returns whether
-    /// it is.
-    @discardableResult
-    package func updateSuccession(_ change: (inout Succession) -> Void) -> Bool {
-        let isReplaced = self.succession.withLock { succession in
-            change(&succession)
-            return succession.isReplaced
-        }
-        if isReplaced { self.starts?.refuse(.replaced, as: self.id) }
-        return isReplaced
     }
 
     /// Whether a certificate comes from an authority that this controller trusts, for whichever cluster.

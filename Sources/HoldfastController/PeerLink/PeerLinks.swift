@@ -201,17 +201,16 @@ final class PeerReceivers: Sendable {
 
 extension ControllerIdentity {
     /// Connects to another controller's API server with mutual TLS, and checks that the server's certificate contains
-    /// the id of that controller. Ends this controller if a restored cluster has taken over the address.
+    /// the id of that controller.
     func dialPeer(
         _ controller: ClusterController,
         _ eventLoop: any EventLoop,
         timeout: Duration = .seconds(4),
         _ configure: @escaping @Sendable (any Channel) -> EventLoopFuture<Void>
     ) -> EventLoopFuture<any Channel> {
-        let memberAddress = controller.peerAddress ?? controller.address
         let address: HostAndPort
         do {
-            address = try HostAndPort(memberAddress)
+            address = try HostAndPort(controller.peerAddress ?? controller.address)
         } catch {
             return eventLoop.makeFailedFuture(error)
         }
@@ -231,13 +230,6 @@ extension ControllerIdentity {
                 }
             }
             .flatMap { configure(channel) }
-        }
-        .always { result in
-            guard case .failure(let error as RPCConnectError) = result,
-                let text = error.headers.first(name: Succession.Introduction.header),
-                let other = Succession.Introduction(text: text)
-            else { return }
-            self.updateSuccession { $0.found(other, at: memberAddress) }
         }
     }
 }

@@ -4,10 +4,10 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 
-/// What a restored cluster finds when it calls a member of its backup's cluster; see `Succession`.
+/// What a controller finds when it calls a member of another cluster; see `Succession`.
 package enum PredecessorState: Sendable, Hashable, CaseIterable {
     case hasLeader
-    /// Also the state of a controller that is too busy to answer, or is stopping.
+    /// Also the state of a controller that is too busy to answer, is catching up, or is stopping.
     case hasNoLeader
     case hasNoData
     case hasEnded
@@ -31,24 +31,31 @@ package enum PredecessorState: Sendable, Hashable, CaseIterable {
 }
 
 extension HTTPResponse {
-    package init(reporting state: PredecessorState) { self.init(state.status ?? .internalServerError, "\(state)") }
+    package init(reporting state: PredecessorState, _ introduction: Succession.Introduction? = nil) {
+        self.init(state.status ?? .internalServerError, "\(state)", headers: HTTPHeaders(introduction.headers))
+    }
+}
+
+extension Succession.Introduction? {
+    package var headers: [(String, String)] { self?.text.map { [(Succession.Introduction.header, $0)] } ?? [] }
 }
 
 extension ControllerIdentity {
-    /// Calls the controller at the peer address of an old member.
+    /// Calls the controller at an address for peers or for clients.
     ///
-    /// - Parameter ends: whether to tell it that this cluster has replaced its own. Otherwise the call has no effect.
-    package func callPredecessor(at peerAddress: String, ends: Bool) async -> PredecessorState {
-        guard let address = try? HostAndPort(peerAddress) else { return .isSilent }
-        let introduction = ends ? self.introduction(for: [peerAddress])?.text : nil
-        let result = FirstResult<PredecessorState>()
+    /// - Parameter introduction: without one, the call has no effect.
+    package func callPredecessor(at address: String, as introduction: Succession.Introduction? = nil) async -> (
+        state: PredecessorState, introduction: Succession.Introduction?
+    ) {
+        guard let address = try? HostAndPort(address) else { return (.isSilent, nil) }
+        let result = FirstResult<(PredecessorState, Succession.Introduction?)>()
         // The controller answers without upgrading the connection.
         UpgradeClient.connect(
             host: address.host,
             port: address.port,
             path: Succession.path,
             protocolName: PeerLinks.protocolName,
-            headers: introduction.map { [(Succession.Introduction.header, $0)] } ?? [],
+            headers: introduction.headers,
             tls: self.peerTLS,
             group: MultiThreadedEventLoopGroup.singleton,
             timeout: .seconds(3)
@@ -61,8 +68,9 @@ extension ControllerIdentity {
                 case .notTrusted: .isUnknown
                 default: .isSilent
                 }
-            result.complete(.success(state))
+            let text: String? = (error as? RPCConnectError)?.headers.first(name: Succession.Introduction.header)
+            result.complete(.success((state, text.flatMap(Succession.Introduction.init))))
         }
-        return (try? await result.valueUnlessCancelled()) ?? .isSilent
+        return (try? await result.valueUnlessCancelled()) ?? (.isSilent, nil)
     }
 }

@@ -9,6 +9,14 @@ package enum RaftRole: String, Sendable, Hashable {
 
 /// The state of Raft on this controller at one moment.
 package struct RaftStatus: Sendable, Hashable {
+    /// Whether this controller's replica is known to be current, and if not, since when.
+    package enum Replica: Sendable, Hashable {
+        /// It has not been current since Raft started.
+        case starting(since: Uptime)
+        case current
+        case outdated(since: Uptime)
+    }
+
     package var id: UInt64
     package var role: RaftRole
     package var term: UInt64
@@ -30,12 +38,16 @@ package struct RaftStatus: Sendable, Hashable {
     package var health = NodeHealth.healthy
     /// Whether Raft can serve, and has applied all entries that were committed when it found its leader.
     package var isCaughtUp = false
+    package var replica: Replica = .current
     /// False for some time after this controller has crashed or stalled.
     package var isStable = true
     /// The members that do not vote.
     package var standbys: [UInt64] = []
     /// The largest controller id that the cluster has ever assigned, or 0 if its members have never changed.
     package var lastMemberID: UInt64 = 0
+
+    /// Like `isCaughtUp`, but a new leader must also have applied the entries of earlier leaders.
+    package var isCurrent: Bool { self.isCaughtUp && (self.role != .leader || self.isServing) }
 
     package init(
         id: UInt64,

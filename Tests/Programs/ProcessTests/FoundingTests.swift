@@ -116,6 +116,40 @@ import Testing
         )
     }
 
+    @Test("an opened drill closes when it meets the serving cluster, and only --force ends that one")
+    func drill() async throws {
+        try await self.expect(
+            """
+            HOLDFASTD_FAULT_INJECTION=true start 1 2 3
+            holdfastd create --config 1.json
+            holdfast backup backup
+            cp client.json real.json; use 4
+            stop 1 2 3
+            start 4
+            holdfastd create --config 4.json --from backup
+            holdfast cluster open --wait 0s --force
+            holdfast lease claim db --holder drill --for 1h
+            stop 4
+
+            # With fault injection, a new cluster's global time begins at 50 days, so it counts as serving at once.
+            restart 1 2 3
+            HOLDFAST_CONFIG=real.json await 'holdfast lease claim db --holder real --for 1h'
+            restart 4
+            await 'grep "is closed, because the one at" 4.log'
+            says 1 'grants the same leases' holdfast lease claim other
+            says 1 'stop one of them' holdfast status
+            says 1 'still has a leader' holdfast cluster open --wait 0s --yes
+            stop 1; restart 1
+            HOLDFAST_CONFIG=real.json await 'holdfast status'
+            HOLDFAST_CONFIG=real.json holdfast lease extend db --holder real
+
+            holdfast cluster open --wait 0s --force
+            await '[ $(cat [123].log | grep -c "a restored cluster has replaced") -ge 2 ]'
+            holdfast lease claim other
+            """
+        )
+    }
+
     @Test("a closed cluster at the address of an old member ends nobody, until it is opened")
     func reusedAddress() async throws {
         try await self.expect(

@@ -1,4 +1,5 @@
 import HoldfastController
+import HoldfastLeases
 import HoldfastWire
 import Testing
 
@@ -34,6 +35,33 @@ import Testing
     func election() {
         #expect(self.neededOption(["a:1": .hasNoLeader, "b:1": .hasNoLeader, "c:1": .isSilent]) == "--force")
         #expect(self.neededOption(["a:1": .hasNoLeader, "b:1": .hasNoData, "c:1": .hasNoData]) == nil)
+    }
+
+    @Test("an election does not end a cluster's service, and a controller that is catching up decides nothing")
+    func standing() {
+        var state = LeaseState(Founding(date: 1, salt: 0))
+        _ = state.apply(LeaseBatch(clock: GlobalTime(milliseconds: 60_000), operations: []))
+        func standing(_ replica: RaftStatus.Replica, hasLeader: Bool, state: LeaseState) -> String? {
+            let leader = hasLeader ? Leader(id: 2, address: "b:1") : nil
+            var status = RaftStatus(
+                id: 1,
+                role: .follower,
+                term: 1,
+                commitIndex: 1,
+                appliedIndex: 1,
+                leader: leader,
+                isServing: false
+            )
+            status.replica = replica
+            return Standing(status, state, members: [], now: .seconds(100)).map { "\($0.grants) \($0.isServing)" }
+        }
+        #expect(standing(.current, hasLeader: true, state: state) == "open true")
+        #expect(standing(.outdated(since: .seconds(85)), hasLeader: false, state: state) == "open true")
+        #expect(standing(.outdated(since: .seconds(84)), hasLeader: false, state: state) == "open false")
+        #expect(standing(.starting(since: .seconds(99)), hasLeader: false, state: state) == "nothing false")
+        #expect(standing(.starting(since: .seconds(99)), hasLeader: true, state: state) == nil)
+        #expect(standing(.outdated(since: .zero), hasLeader: true, state: state) == nil)
+        #expect(standing(.current, hasLeader: true, state: LeaseState()) == nil)
     }
 
     @Test("a backup that names no members needs --yes")
