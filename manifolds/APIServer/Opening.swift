@@ -56,9 +56,11 @@ extension ControllerIdentity {
     fileprivate func states(of members: Set<Restoration.Predecessor>) async -> [String: PredecessorState] {
         await withTaskGroup(of: (String, PredecessorState).self) { group in
             for member in members {
-                group.addTask { (member.address, await self.callPredecessor(at: member.peerAddress).state) }
+                for address in member.addresses {
+                    group.addTask { (member.address, await self.callPredecessor(at: address).state) }
+                }
             }
-            return await group.reduce(into: [:]) { $0[$1.0] = $1.1 }
+            return await group.reduce(into: [:]) { $0[$1.0] = min($1.1, $0[$1.0] ?? .isSilent) }
         }
     }
 }

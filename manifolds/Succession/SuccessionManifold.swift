@@ -28,7 +28,7 @@ struct SuccessionWorker: Worker {
                     // Do not wait for earlier calls. A call to a host that is down hangs, and the next one must reach
                     // the controller before it starts an election.
                     for (member, isOwn) in self.membersToCall {
-                        for address in [member.peerAddress] {
+                        for address in member.addresses {
                             group.addTask { await self.call(member, at: address, isOwn: isOwn, context.logger) }
                         }
                     }

@@ -5,7 +5,9 @@ import NIOHTTP1
 import NIOPosix
 
 /// What a controller finds when it calls a member of another cluster; see `Succession`.
-package enum PredecessorState: Sendable, Hashable, CaseIterable {
+///
+/// If the two addresses of a member give different answers, the earlier case counts.
+package enum PredecessorState: Sendable, Hashable, Comparable, CaseIterable {
     case hasLeader
     /// Also the state of a controller that is too busy to answer, is catching up, or is stopping.
     case hasNoLeader

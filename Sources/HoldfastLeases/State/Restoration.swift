@@ -1,3 +1,5 @@
+import HoldfastConsensus
+
 /// What a cluster knows about its origin, and about other clusters that may grant the same leases.
 ///
 /// A backup lacks the latest grants, so a restored cluster does not know which leases are free. It is *closed*, and
@@ -11,6 +13,9 @@ package struct Restoration: Sendable, Hashable {
         package let peerAddress: String
         /// Whether the controller has confirmed that it will never run again.
         package fileprivate(set) var hasEnded = false
+
+        /// A firewall may open only one of them to another cluster.
+        package var addresses: Set<String> { [self.address, self.peerAddress] }
 
         package init(address: String, peerAddress: String?) {
             (self.address, self.peerAddress) = (address, peerAddress ?? address)
