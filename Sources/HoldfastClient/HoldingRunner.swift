@@ -362,7 +362,7 @@ extension LeaseResult {
             return .granted(token: token, remaining: remaining, sessionVersion: UInt64(clamping: self.sessionVersion))
         case (.held, _):
             return .held(by: self.holder ?? "another holder", token: self.token ?? 0, isPinned: self.isPinned)
-        case (.never, "not-held"): return .notHeld
+        case (.never, "not-held"): return self.isRestored ? .restored : .notHeld
         case (.never, "revoking"): return .revoking
         default: return .failed(self.explanation, retryAfter: self.retryAfter, mayBeApplied: self.outcome == .unknown)
         }

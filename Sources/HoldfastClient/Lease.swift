@@ -88,6 +88,8 @@ public struct LeaseResult: Sendable, Hashable {
     var sessionVersion: Int64 = 0
     /// Whether another holder has the lease and the lease is pinned, so that it does not expire.
     var isPinned = false
+    /// Whether the operation had a fencing token from before the cluster was restored.
+    var isRestored = false
     /// The holder can rely on the lease until this time, even if it loses its connection to the cluster. Only set if a
     /// claim or an extension was granted.
     public var safeUntil: ContinuousClock.Instant?
@@ -129,12 +131,15 @@ public struct LeaseResult: Sendable, Hashable {
         self.retryAfter = json["retry-after-ms"]?.int.map { .milliseconds($0) }
         self.sessionVersion = json["session-version"]?.int ?? 0
         self.isPinned = json["pinned"] == true
+        self.isRestored = json["restored"] == true
         self.error = json["message"]?.string
     }
 
     /// Explains to users why the operation was not applied.
     package var explanation: String {
         switch self.reason {
+        case "not-held" where self.isRestored:
+            "the cluster was restored from a backup, which has ended this tenure: stop the work, and then revoke the lease without a token"
         case "not-held": "this holder does not have the lease: it is free, or has another holder, instance or token"
         case "revoking": "an operator or a candidate has requested the lease; finish your work and revoke it"
         case "try-again", "not-leader", "stopping": "no leader can be reached"

@@ -47,6 +47,8 @@ package struct LeaseHolding: Sendable {
         case held(by: String, token: UInt64, isPinned: Bool)
         /// This client does not hold the lease. A successful revoke has this answer too.
         case notHeld
+        /// The cluster was restored. That has ended the tenure, but the backup may list this client as the holder.
+        case restored
         /// This client holds the lease, but cannot extend it any more, because an operator or a candidate has requested
         /// it.
         case revoking
@@ -102,6 +104,8 @@ package struct LeaseHolding: Sendable {
         /// The lease was granted, but must be extended before the program can use it.
         case granted(token: UInt64)
         case holding(token: UInt64)
+        /// A restore has ended the tenure. The client revokes the restored lease when the program has stopped.
+        case restored
         case releasing(until: Uptime)
         case ended
     }
@@ -199,9 +203,9 @@ package struct LeaseHolding: Sendable {
     }
 
     /// When the caller must pass the next `Event.timer`. Nil after `Action.end`, and while the contender waits only for
-    /// `ClaimQueue` to allow its claim.
+    /// `Event.release`, or for `ClaimQueue` to allow its claim.
     package var deadline: Uptime? {
-        guard self.phase != .ended else { return nil }
+        guard self.phase != .ended, self.phase != .restored else { return nil }
         return [self.waitsForTurn ? nil : self.nextAttempt, self.timeLimit, self.nextWait?.due].compactMap { $0 }.min()
     }
 
@@ -322,7 +326,7 @@ package struct LeaseHolding: Sendable {
             // after the revoke. But an overloaded cluster may reject the `resolve`, and the lease would then stay held.
             request = self.needsEarlyRevoke ? .revoke : self.unresolvedClaim.map { .resolve(attempt: $0) } ?? .revoke
             if request == .revoke, self.unresolvedClaim != nil { self.lastEarlyRevoke = self.attempts + 1 }
-        case .ended: return nil
+        case .restored, .ended: return nil
         }
         self.attempts += 1
         self.nextAttempt = now + max(interval, min(self.latency * 2, timeout, self.longestInterval(now: now)))
@@ -346,7 +350,7 @@ package struct LeaseHolding: Sendable {
             case .holding: (self.safeUntil - self.terms.grace - now) / 3
             case .claiming where !self.isCandidate: Self.answerTimeout
             case .claiming, .granted: self.terms.claimDuration / 2
-            case .releasing, .ended: Self.answerTimeout / 2
+            case .restored, .releasing, .ended: Self.answerTimeout / 2
             }
         return self.timeLimit.map { min(interval, ($0 - now) / 3) } ?? interval
     }
@@ -356,7 +360,7 @@ package struct LeaseHolding: Sendable {
         case .claiming where self.isStandby: self.otherTenure.map { .changed(since: $0.token) }
         case .claiming: self.isHeldByOther && self.isCandidate ? .granted : nil
         case .holding(let token): .changed(since: max(token, self.sessionVersion))
-        case .granted, .releasing, .ended: nil
+        case .granted, .restored, .releasing, .ended: nil
         }
     }
 
@@ -417,6 +421,9 @@ package struct LeaseHolding: Sendable {
         case (.revoking, .holding):
             self.nextAttempt = max(self.safeUntil, now + Self.interval)
             return [.reportRevoking]
+        case (.restored, .holding):
+            self.phase = .restored
+            return [.lose(reason: "the cluster was restored from a backup")]
         case (_, .holding):
             let reason = now < self.safeUntil ? "it was revoked" : "it has expired"
             return [.lose(reason: reason)] + self.end(isFree: true)
@@ -487,7 +494,7 @@ package struct LeaseHolding: Sendable {
     private mutating func pause(_ retryAfter: Duration?, now: Uptime) {
         var pause = max(retryAfter ?? .zero, self.backoff.next(random: Double(self.random.next() % 1_000) / 1_000))
         switch self.phase {
-        case .claiming, .ended: break
+        case .claiming, .restored, .ended: break
         case .holding where now < self.safeUntil - self.terms.grace:
             pause = min(pause, max((self.safeUntil - self.terms.grace - now) / 4, .milliseconds(100)))
         case .holding, .granted, .releasing: pause = min(pause, Self.interval)
@@ -514,7 +521,7 @@ package struct LeaseHolding: Sendable {
         case .claiming: self.waiting.map { self.start + Self.timeForAnswer(waiting: $0) }
         case .granted: self.waiting.map { self.start + max($0, Self.answerTimeout) + Self.answerTimeout }
         case .releasing(let limit): limit
-        case .holding, .ended: nil
+        case .holding, .restored, .ended: nil
         }
     }
 

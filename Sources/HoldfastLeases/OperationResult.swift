@@ -37,6 +37,9 @@ package enum OperationResult: Hashable, Sendable {
     /// The extension or revoke had no effect, because the lease is free. A revoke that names a holder also gets this
     /// result if another holder has the lease.
     case notHeld
+    /// Like `notHeld`, for a fencing token from before the cluster was restored. The holder may still have the restored
+    /// lease, and can release it without a token.
+    case heldBeforeRestore
     /// A claim asked for a lease that lasts as long as the holder's session, and had no effect. Either that session has
     /// ended or does not exist, or the holder already has the lease with a time limit of its own.
     case noSession

@@ -556,6 +556,7 @@ components:
             outcome: {type: string, enum: [applied, held, never, refused, unknown]}
             reason: {type: string, examples: [not-held, revoking, value-unchanged, overloaded, closed]}
             message: {type: string}
+            restored: {type: boolean, description: The token is from before a restore of the cluster.}
             next-renewal-in-ms: {$ref: "#/components/schemas/Number"}
             retry-after-ms: {$ref: "#/components/schemas/Number"}
             operation-id: {type: string}

@@ -152,7 +152,7 @@ extension LeaseStatistics.Outcome {
         case .applied(let result, _):
             switch result {
             case .held: self = .held
-            case .notHeld, .noSession, .expired, .invalid, .refused, .closed: self = .denied
+            case .notHeld, .heldBeforeRestore, .noSession, .expired, .invalid, .refused, .closed: self = .denied
             // The claim or extension was denied, because an operator has revoked the lease.
             case .revoked where kind.requestsLease, .revoking where kind.requestsLease: self = .denied
             case .granted, .revoked, .revoking, .pinned, .accountChanged, .resolved, nil: self = .applied

@@ -78,7 +78,7 @@ class Answer:
     """The result of an attempt. A successful revoke or resolve has the outcome `not-held`."""
 
     attempt: Attempt
-    outcome: Literal["granted", "held", "not-held", "revoking", "refused", "unknown"]
+    outcome: Literal["granted", "held", "not-held", "restored", "revoking", "refused", "unknown"]
     token: int = 0
     remaining: float = 0
     retry_after: float = 0
@@ -101,7 +101,8 @@ class Holding:
     def __init__(self, terms: Terms, waiting: float, now: float, random: Callable[[], float]) -> None:
         self.terms, self.waiting, self.start, self.random = terms, waiting, now, random
         # In the phase `granted`, the client must extend the lease before the program can use it.
-        self.phase: Literal["claiming", "granted", "holding", "releasing", "ended"] = "claiming"
+        # In the phase `restored`, it waits until the program has stopped, and then revokes the restored lease.
+        self.phase: Literal["claiming", "granted", "holding", "restored", "releasing", "ended"] = "claiming"
         self.next_attempt = now
         self.token = self.attempts = self.failures = self.expired_grants = 0
         self.held_since = self.safe_until = self.release_limit = self.wait_start = 0.0
@@ -281,6 +282,9 @@ class Holding:
             case "revoking", "holding":
                 self.next_attempt = max(self.safe_until, now + INTERVAL)
                 return ["report-revoking"]
+            case "restored", "holding":
+                self.phase, self.next_attempt = "restored", inf
+                return ["lose"]
             case _, "holding":
                 return ["lose", *self._end()]
             case "held", _:

@@ -161,7 +161,9 @@ class Runner:
                 self.lease._revoke_reason = "an operator or a candidate with a higher priority has requested it"
                 self.lease.requested.set()
             case "lose" if self.lease:
-                if self.lease.remaining:
+                if self.holding.phase == "restored":
+                    self.lease._revoke_reason = "the cluster was restored from a backup"
+                elif self.lease.remaining:
                     self.lease._revoke_reason = "it was revoked"
                 self.lease._safe_until = 0
                 self.lease._end(self.lease._expiry_reason)
@@ -271,7 +273,7 @@ class Runner:
             case "applied", _ if "token" in result:
                 return Answer(attempt, "granted", result["token"], result["expires-in-ms"] / 1000)
             case ("applied", _) | ("never", "not-held"):
-                return Answer(attempt, "not-held")
+                return Answer(attempt, "restored" if result.get("restored") else "not-held")
             case "never", "revoking":
                 return Answer(attempt, "revoking")
             case "held", _:

@@ -11,6 +11,8 @@ extension OperationResult {
             grant.encode(into: &bytes)
         case .notHeld:
             bytes.append(3)
+        case .heldBeforeRestore:
+            bytes.append(19)
         case .noSession:
             bytes.append(13)
         case .accountChanged:
@@ -81,6 +83,7 @@ extension OperationResult {
         case 16: self = .closed(.untilOpened)
         case 17: self = .closed(.waiting(milliseconds: try reader.varint("remaining time")))
         case 18: self = .closed(.byRival(address: try reader.text("address")))
+        case 19: self = .heldBeforeRestore
         default: throw reader.error(.unknownTag, "result")
         }
     }

@@ -140,6 +140,12 @@ extension LeaseState {
         case .unstored(let result): return result
         case .stored(let outcome):
             let result = self.result(outcome, operation.command.key.flatMap(self.table.slot(of:)))
+            if outcome.kind == .notHeld, let token: FencingToken = operation.token,
+                operation.kind == .extend || operation.kind == .revoke,
+                operation.holder != nil, token.rawValue <= self.restoration?.restoredTokens.lowerBound ?? 0
+            {
+                return .heldBeforeRestore
+            }
             // The state no longer stores the holder of a lease that has ended, so the grant's holder can be empty. Fill
             // in the holder that the operation names. That is correct, because only the holder itself can get the
             // result `granted`.

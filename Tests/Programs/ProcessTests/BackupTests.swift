@@ -134,6 +134,24 @@ import Testing
         }
     }
 
+    @Test("a holder that lives through a restore is told so, and releases its restored lease")
+    func holderDuringRestore() async throws {
+        try await Shell.with { shell in
+            try await shell.expect(
+                self.functions() + """
+                    start
+                    holdfast lease run job --for 1h -- sh -c ': >working; exec sleep 999' 2>holder.log & holder=$!
+                    await 'test -e working'
+                    holdfast backup backup
+                    restore backup
+                    wait $holder || true
+                    grep 'was restored from a backup' holder.log
+                    holdfast lease claim job
+                    """
+            )
+        }
+    }
+
     @Test("the guide's test of a backup shows its leases, and leaves the running cluster alone")
     func practice() async throws {
         try await Shell.with { shell in

@@ -495,7 +495,7 @@ struct LeaseChecker {
             guard let lease, lease.isRevoking, lease.holder == holder else {
                 throw Violation("\(key) is not being revoked")
             }
-        case .revoked, .pinned, .accountChanged, .expired, .invalid, .refused, .resolved:
+        case .revoked, .pinned, .accountChanged, .expired, .invalid, .refused, .resolved, .heldBeforeRestore:
             throw Violation("a claim of \(holder) had the result \(result)")
         }
     }
@@ -548,7 +548,8 @@ struct LeaseChecker {
             guard lease == nil || (holder != nil && holder != lease?.holder) else {
                 throw Violation("\(key) is held, but the result says it is not")
             }
-        case .granted, .held, .noSession, .pinned, .accountChanged, .expired, .invalid, .refused, .resolved, .closed:
+        case .granted, .held, .noSession, .pinned, .accountChanged, .expired, .invalid, .refused, .resolved, .closed,
+            .heldBeforeRestore:
             throw Violation("a revoke had the result \(result)")
         }
     }

@@ -191,6 +191,8 @@ extension JSONWriter {
             self.writeStaticString(",\"outcome\":\"never\",\"reason\":\"no-session\"")
         case .notHeld:
             self.writeStaticString(",\"outcome\":\"never\",\"reason\":\"not-held\"")
+        case .heldBeforeRestore:
+            self.writeStaticString(",\"outcome\":\"never\",\"reason\":\"not-held\",\"restored\":true")
         case .revoked where kind.requestsLease:
             // The claim or extension was denied, because an operator had revoked the lease. Report the reason
             // `not-held`, because the lease has already ended. The reason `revoking` is for a revoked lease that still

@@ -136,7 +136,8 @@ private enum RaftLease {
             case .granted, .revoked, .revoking, .pinned, .accountChanged, nil: return nil
             case .refused, .closed: return .leaseDropped
             case .held: return .leaseError("lease already held", type: "lease-held")
-            case .notHeld, .noSession, .invalid: return .leaseError("invalid lease operation", type: "lease-invalid")
+            case .notHeld, .heldBeforeRestore, .noSession, .invalid:
+                return .leaseError("invalid lease operation", type: "lease-invalid")
             case .expired, .resolved: return .leaseTimeout
             }
         case .unknown: return .leaseTimeout

@@ -24,7 +24,7 @@ struct LeaseHoldingTests {
         var (attempts, wait) = ([String: LeaseHolding.Attempt](), LeaseHolding.Wait.granted)
         for line in lines.dropFirst() {
             let words = line.split(separator: " ").prefix { $0 != "->" }
-            let deadline = try #require(holding.deadline)
+            let deadline = holding.deadline ?? .seconds(Int32.max)
             let now = words[1] == "timer" ? deadline : try duration(words[0])
             try #require(now <= deadline && milliseconds(now) == Int(words[0]), "\(line)")
             let event: LeaseHolding.Event =
@@ -121,6 +121,7 @@ private func answer(_ words: [Substring]) throws -> LeaseHolding.Answer {
     case "held": .held(by: "other", token: try #require(UInt64(words[1])), isPinned: words.last == "pinned")
     case "not-held": .notHeld
     case "revoking": .revoking
+    case "restored": .restored
     default: .failed("", retryAfter: try duration(words[1]), mayBeApplied: words[0] == "unknown")
     }
 }

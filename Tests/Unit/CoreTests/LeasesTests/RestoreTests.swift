@@ -95,6 +95,23 @@ import Testing
         }
     }
 
+    @Test("a holder with a token from before the restore is told so, and can release the lease without the token")
+    func oldHolder() throws {
+        var scene = Scene()
+        scene.claim(by: "a", for: 600_000)
+        let old = try #require(scene.state.lease(key("db"))).token
+        try self.restore(&scene)
+        func extend(with token: FencingToken) -> OperationResult {
+            var operation = scene.operation(.extend(key("db"), holder: "a", milliseconds: 5_000))
+            operation.token = token
+            return scene.apply(operation).0
+        }
+        let new = try #require(scene.state.lease(key("db"))).token
+        #expect(extend(with: old) == .heldBeforeRestore)
+        #expect(scene.apply(.revoke(key("db"), holder: "a", force: false)) == .revoked)
+        #expect(extend(with: new) == .notHeld)
+    }
+
     @Test("the leases of a backup do not count as holders")
     func holders() throws {
         var scene = Scene()
