@@ -150,6 +150,23 @@ import Testing
         )
     }
 
+    @Test("a controller without a leader lets nobody change its workers, except to resume Raft or through its socket")
+    func cutOffController() async throws {
+        try await self.expect(
+            """
+            start 1 2 3
+            holdfastd create --config 1.json
+            use 1
+            holdfast engine park raft --controller 1
+            holdfast engine resume raft --controller 1
+            stop 2 3
+            await 'holdfast engine why raft --socket 1/engine.socket'
+            says 1 'no leader has confirmed' holdfast engine park raft --controller 1
+            holdfast engine park raft --socket 1/engine.socket
+            """
+        )
+    }
+
     @Test("a closed cluster at the address of an old member ends nobody, until it is opened")
     func reusedAddress() async throws {
         try await self.expect(

@@ -1,3 +1,4 @@
+import DependencyEngine
 import HoldfastController
 import HoldfastLeases
 import HoldfastRPC
@@ -36,6 +37,7 @@ extension Facade.Method {
             for key in known { _ = try fields.text(key, bytes: Self.nameBytes) }
             let name = method.fields.contains(.name) ? try fields.requiredText("name", bytes: Self.nameBytes) : ""
             if method.changesWorker {
+                try await call.confirmAccount(for: method)
                 // Log the request before it is carried out, because it can stop the API server.
                 call.services.audit.record(
                     .workerChanged,
@@ -53,6 +55,21 @@ extension Facade.Method {
             } catch {
                 throw RPCFailure(code: "", message: "cannot read the engine's answer: \(error)")
             }
+        }
+    }
+}
+
+extension FacadeCall {
+    /// Throws unless the leader confirms the caller's account, which may have been removed while this controller was cut
+    /// off. A worker can still be resumed while those that would ask the leader are down.
+    fileprivate func confirmAccount(for method: EngineMethod) async throws(RPCFailure) {
+        let services: APIServices = self.services
+        let canAsk: Bool =
+            services.raft.current != nil && services.leases.current != nil && services.health.outages.isEmpty
+        guard canAsk || method != .resume else { return }
+        do { _ = try await self.currentAccounts() } catch {
+            guard error.code != RPCFailure.permissionDenied.code else { throw error }
+            throw .refused("no leader has confirmed your account: try again, or use --socket on the controller's host")
         }
     }
 }

@@ -32,7 +32,9 @@ import Testing
     @Test("calls to the Engine facade are forwarded to the engine, and its response is returned")
     func engine() async throws {
         let engine = FakeEngine()
-        let session = try await TestServices(engine: engine).loggedIn()
+        let agent = try TestServices(engine: engine)
+        agent.setRaft(FakeRaftService.leading())
+        let session = try await agent.loggedIn()
         #expect(try await session.call("Engine", 1, "Report") == ["workers": []])
         for method in ["Why", "Impact", "Bounce", "Park", "Resume"] {
             _ = try await session.call("Engine", 1, method, ["name": "raft"])
@@ -78,7 +80,9 @@ import Testing
         #expect(rejection?.code == "forbidden")
         #expect(rejection?.message.contains("fault-injection") == true)
         #expect(engine.calls.isEmpty)
-        let allowing = try await TestServices(engine: engine, faultInjection: true).loggedIn()
+        let agent = try TestServices(engine: engine, faultInjection: true)
+        agent.setRaft(FakeRaftService.leading())
+        let allowing = try await agent.loggedIn()
         _ = try await allowing.call("Engine", 1, "Fail", ["name": "raft"])
         #expect(engine.calls == [FakeEngine.Call(method: "Fail", parameters: #"{"name":"raft"}"#)])
     }
