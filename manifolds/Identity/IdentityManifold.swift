@@ -23,7 +23,12 @@ extension Manifold {
             try? HostResolver.shared.remember(
                 JSONDecoder().decode([String: [String]].self, from: Data(contentsOf: URL(filePath: file)))
             )
-            return IdentityWorker(identity: identity, tls: tls, addressFile: file)
+            return IdentityWorker(
+                identity: identity,
+                tls: tls,
+                files: IdentityFiles(directory: directory.file("identity")),
+                addressFile: file
+            )
         } provides: {
             $0.identity
         }
@@ -47,13 +52,15 @@ package final class LastIdentity: Sendable {
 
     func load(from directory: DataDirectory) throws -> ControllerIdentity {
         try self.identity.withLock { last in
+            let files = IdentityFiles(directory: directory.file("identity"))
             do {
-                var identity = try IdentityFiles(directory: directory.file("identity")).load()
+                var identity = try files.load()
                 identity.starts = try last?.starts ?? StartHistory(path: directory.file("starts.json"))
                 if let last { identity.certificates.inherit(from: last.certificates) }
                 last = identity
                 return identity
             } catch {
+                files.deleteAuthorityKeys(ifRemoved: error)
                 guard let last else { throw error }
                 Logger.current.logInvalidIdentity(error)
                 return last
@@ -65,6 +72,7 @@ package final class LastIdentity: Sendable {
 struct IdentityWorker: Worker {
     let identity: ControllerIdentity
     let tls: @Sendable () -> TLSSettings
+    let files: IdentityFiles
     let addressFile: String
 
     func run(_ context: WorkerContext) async throws {
@@ -84,6 +92,7 @@ struct IdentityWorker: Worker {
         defer { try? starts.save() }
         for await _ in starts.changes() {
             do throws(IdentityError) { try starts.save() } catch {
+                self.files.deleteAuthorityKeys(ifRemoved: error)
                 if case .refused = error.code { throw error }
                 logger.warning("\(error)")
             }

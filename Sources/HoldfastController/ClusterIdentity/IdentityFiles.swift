@@ -115,6 +115,14 @@ package struct IdentityFiles: Sendable, Hashable {
         return cluster
     }
 
+    /// Deletes the authority's keys if the error says that this controller was removed from its cluster. They would
+    /// give whoever gets the disk control of that cluster.
+    package func deleteAuthorityKeys(ifRemoved error: any Error) {
+        guard (error as? IdentityError)?.code == .refused(.removed) else { return }
+        for path in [self.authorityKey, self.nextAuthorityKey] { unlink(path) }
+        try? synchronize(self.directory)
+    }
+
     // MARK: Renewing
 
     /// Whether a certificate with this expiry should be renewed. That is the case in the last third of its lifetime.

@@ -167,6 +167,24 @@ import Testing
         )
     }
 
+    @Test("a removed controller deletes the authority's key, also if it was removed before an upgrade")
+    func removedController() async throws {
+        try await self.expect(
+            """
+            start 1 2 3
+            holdfastd create --config 1.json
+            holdfastd secret show --config 3.json | grep -q ca-key
+            id=$(grep -oP '"controller-id" *: *\\K[0-9]+' 3/identity/cluster.json)
+            await "holdfast cluster remove $id --force"
+            fails 78 wait ${pids[3]}
+            fails 1 holdfastd secret show --config 3.json
+            cp 1/identity/ca.key 3/identity
+            restart 3; fails 78 wait ${pids[3]}
+            fails 1 holdfastd secret show --config 3.json
+            """
+        )
+    }
+
     @Test("a closed cluster at the address of an old member ends nobody, until it is opened")
     func reusedAddress() async throws {
         try await self.expect(
