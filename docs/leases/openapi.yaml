@@ -472,7 +472,7 @@ components:
       content: {application/json: {schema: {$ref: "#/components/schemas/Failure"}}}
     Unavailable:
       description: This request has changed nothing. Try again, or try another controller. After `expired`, use a new operation id and limit.
-        The reason `closed` means that a restored cluster grants nothing yet.
+        The reason `closed` means that the cluster grants nothing until it is open.
       headers: {Retry-After: {schema: {type: integer}}}
       content: {application/json: {schema: {$ref: "#/components/schemas/Failure"}}, text/plain: {schema: {type: string}}}
     Unknown:
@@ -674,7 +674,7 @@ components:
         cluster-id: {type: string}
         version: {type: string}
         problem: {type: string}
-        closed: {type: string, description: Why a restored cluster grants nothing yet.}
+        closed: {type: string, description: Why the cluster grants nothing.}
         last-id: {$ref: "#/components/schemas/Number"}
         caught-up: {type: boolean}
         stable: {type: boolean}

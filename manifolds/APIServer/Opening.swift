@@ -100,8 +100,8 @@ extension Opening {
                 + "old controllers that dial one of its addresses. Keep all others from starting. \(advice)"
         }
         return addresses(.isSilent).map {
-            "no controller answers at \($0). If this cluster has the old one's secret, it will end for good the old "
-                + "controllers that return there. Otherwise, keep them from starting. \(advice)"
+            "no controller answers at \($0). If older controllers with this cluster's secret start there, it will end "
+                + "them for good. Keep all others from starting. \(advice)"
         }
     }
 }
