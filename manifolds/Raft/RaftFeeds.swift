@@ -36,9 +36,11 @@ final class StatusFeed: Sendable {
     func publish(_ status: RaftStatus) {
         self.order.withLock { _ in
             var status: RaftStatus = status
-            let previous: RaftStatus.Replica = self.current.replica
-            status.replica =
-                status.isCurrent ? .current : previous == .current ? .outdated(since: .sinceBoot()) : previous
+            let previous: RaftStatus = self.current
+            status.replica = previous.replica
+            if status.isCurrent != previous.isCurrent {
+                status.replica = status.isCurrent ? .current(since: .sinceBoot()) : .outdated(since: .sinceBoot())
+            }
             let observers = self.state.withLock { state in
                 defer { state.status = status }
                 return status.isVisiblyDifferent(from: state.status) ? Array(state.observers.values) : []

@@ -58,7 +58,13 @@ struct Meetings: Sendable {
 extension Standing {
     /// Fails if the controller does not know the age of its cluster, or has a leader but an outdated replica.
     init?(_ status: RaftStatus, _ state: borrowing LeaseState, members: [MemberAddress], now: Uptime) {
-        guard state.cursorBase > 0, status.replica == .current || status.leader == nil else { return nil }
+        guard state.cursorBase > 0 else { return nil }
+        if case .current(let since) = status.replica {
+            // Only the first entry that a new leader dates shows whether there was an outage before it.
+            guard now - since >= Succession.callInterval else { return nil }
+        } else if status.leader != nil {
+            return nil
+        }
         self.init(cursorBase: state.cursorBase, members: members)
         self.grants =
             switch state.closed {

@@ -9,11 +9,11 @@ package enum RaftRole: String, Sendable, Hashable {
 
 /// The state of Raft on this controller at one moment.
 package struct RaftStatus: Sendable, Hashable {
-    /// Whether this controller's replica is known to be current, and if not, since when.
+    /// Whether this controller's replica is known to be current.
     package enum Replica: Sendable, Hashable {
         /// It has not been current since Raft started.
         case starting(since: Uptime)
-        case current
+        case current(since: Uptime)
         case outdated(since: Uptime)
     }
 
@@ -38,7 +38,7 @@ package struct RaftStatus: Sendable, Hashable {
     package var health = NodeHealth.healthy
     /// Whether Raft can serve, and has applied all entries that were committed when it found its leader.
     package var isCaughtUp = false
-    package var replica: Replica = .current
+    package var replica: Replica = .current(since: .zero)
     /// False for some time after this controller has crashed or stalled.
     package var isStable = true
     /// The members that do not vote.

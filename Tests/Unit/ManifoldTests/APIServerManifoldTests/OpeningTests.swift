@@ -55,13 +55,14 @@ import Testing
             status.replica = replica
             return Standing(status, state, members: [], now: .seconds(100)).map { "\($0.grants) \($0.isServing)" }
         }
-        #expect(standing(.current, hasLeader: true, state: state) == "open true")
+        #expect(standing(.current(since: .seconds(99)), hasLeader: true, state: state) == "open true")
         #expect(standing(.outdated(since: .seconds(85)), hasLeader: false, state: state) == "open true")
         #expect(standing(.outdated(since: .seconds(84)), hasLeader: false, state: state) == "open false")
         #expect(standing(.starting(since: .seconds(99)), hasLeader: false, state: state) == "nothing false")
         #expect(standing(.starting(since: .seconds(99)), hasLeader: true, state: state) == nil)
+        #expect(standing(.current(since: .milliseconds(99_001)), hasLeader: true, state: state) == nil)
         #expect(standing(.outdated(since: .zero), hasLeader: true, state: state) == nil)
-        #expect(standing(.current, hasLeader: true, state: LeaseState()) == nil)
+        #expect(standing(.current(since: .seconds(99)), hasLeader: true, state: LeaseState()) == nil)
     }
 
     @Test("a backup that names no members needs --yes")
