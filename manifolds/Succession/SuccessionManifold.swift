@@ -15,6 +15,19 @@ extension Manifold {
 }
 
 struct SuccessionWorker: Worker {
+    /// Why an address is called.
+    private enum Reason: Sendable {
+        /// It belongs to an old cluster that may still grant leases.
+        case predecessor
+        /// Its cluster grants nothing any more, but an operator may restore or open another one there.
+        case formerPredecessor
+        /// It belongs to a member to which this controller has no link.
+        case missingMember
+    }
+
+    /// A former predecessor is called only in one of so many rounds.
+    private static let roundsForFormerPredecessors: Int = 5
+
     let meetings: Meetings
     let links: PeerLinks
 
@@ -24,12 +37,13 @@ struct SuccessionWorker: Worker {
         try await context.untilStopped {
             try await withThrowingDiscardingTaskGroup { group in
                 var logged: Closed?
-                while true {
+                for round in 0... {
                     // Do not wait for earlier calls. A call to a host that is down hangs, and the next one must reach
                     // the controller before it starts an election.
-                    for (member, isOwn) in self.membersToCall {
+                    for (member, reason) in self.membersToCall
+                    where reason != .formerPredecessor || round.isMultiple(of: Self.roundsForFormerPredecessors) {
                         for address in member.addresses {
-                            group.addTask { await self.call(member, at: address, isOwn: isOwn, context.logger) }
+                            group.addTask { await self.call(member, at: address, as: reason, context.logger) }
                         }
                     }
                     let closed: Closed? = self.meetings.raft.read { $0.closed }
@@ -42,30 +56,34 @@ struct SuccessionWorker: Worker {
         }
     }
 
-    /// The predecessors of an open cluster, and the cluster's own members to which this controller has no link.
-    private var membersToCall: [(member: Restoration.Predecessor, isOwn: Bool)] {
-        var (running, missing): (Set<String>, Set<Restoration.Predecessor>) = ([], [])
+    private var membersToCall: [Restoration.Predecessor: Reason] {
+        var (running, reasons): (Set<String>, [Restoration.Predecessor: Reason]) = ([], [:])
         for controller in self.identity.controllers {
             let member = Restoration.Predecessor(address: controller.address, peerAddress: controller.peerAddress)
             if controller.id == self.identity.id || self.links.isConnected(to: controller.id) {
                 running.insert(member.peerAddress)
             } else {
-                missing.insert(member)
+                reasons[member] = .missingMember
             }
         }
         let (restoration, now) = self.meetings.raft.read { ($0.restoration, $0.globalTime) }
-        var old: Set<Restoration.Predecessor> = []
-        if let restoration, restoration.grantsBegin != nil {
-            old = restoration.predecessorsToEnd(at: now) { running.contains($0.peerAddress) }
+        guard let restoration, restoration.grantsBegin != nil else { return reasons }
+        for member in restoration.predecessorsToEnd(at: now, isReused: { running.contains($0.peerAddress) }) {
+            reasons[member] = .predecessor
         }
-        return old.union(missing).map { ($0, isOwn: missing.contains($0)) }
+        for member in restoration.calledClusters(at: now).joined()
+        where reasons[member] == nil && !running.contains(member.peerAddress) {
+            reasons[member] = .formerPredecessor
+        }
+        return reasons
     }
 
-    private func call(_ member: Restoration.Predecessor, at address: String, isOwn: Bool, _ logger: Logger) async {
+    private func call(_ member: Restoration.Predecessor, at address: String, as reason: Reason, _ logger: Logger) async
+    {
         let (state, introduction) = await self.identity.callPredecessor(at: address)
         guard state == .hasLeader || state == .hasNoLeader else { return }
         var other: Standing? = introduction?.standing(model: self.identity.model, at: [address])
-        if introduction == nil, !isOwn {
+        if introduction == nil, reason == .predecessor {
             // Release 1.0.0-rc.3 tells only whether it has a leader, and shuts down as soon as a successor introduces
             // itself. A later release that gives no introduction yet decides for itself in the second call.
             other = Standing(
@@ -74,9 +92,17 @@ struct SuccessionWorker: Worker {
             )
             other?.isServing = state == .hasLeader
         }
-        guard let other, let own: Standing = await self.meetings.standing() else { return }
+        guard let other, other.grants != .nothing || reason != .formerPredecessor,
+            let own: Standing = await self.meetings.standing()
+        else { return }
         self.meetings.meet(other, as: own)
-        guard other.effect(of: own) != .unaffected else { return }
+        guard other.effect(of: own) != .unaffected else {
+            // Leave a cluster alone that has closed, so that it survives a restart, and an operator can open it again.
+            if reason == .predecessor, other.grants == .nothing, other.isServing {
+                self.meetings.propose(.predecessorEnded(peerAddress: member.peerAddress))
+            }
+            return
+        }
         let caller = Succession.Introduction(
             model: self.identity.model,
             cursorBase: own.cursorBase,

@@ -11,7 +11,7 @@ package struct Restoration: Sendable, Hashable {
         package let address: String
         /// The address to which other controllers connect.
         package let peerAddress: String
-        /// Whether the controller has confirmed that it will never run again.
+        /// Whether the controller has confirmed that it will never run again, or that its cluster has closed.
         package fileprivate(set) var hasEnded = false
 
         /// A firewall may open only one of them to another cluster.
@@ -75,10 +75,14 @@ package struct Restoration: Sendable, Hashable {
         Set(self.remainingClusters(at: now, isReused: isReused).joined().filter { !$0.hasEnded && !isReused($0) })
     }
 
+    /// Returns the old clusters whose addresses are still called.
+    package func calledClusters(at now: GlobalTime) -> [[Predecessor]] {
+        self.grantsBegin?.milliseconds(until: now) ?? 0 < Self.callingPeriod ? self.oldClusters : []
+    }
+
     private func remainingClusters(at now: GlobalTime, isReused: (Predecessor) -> Bool) -> [[Predecessor]] {
-        guard self.grantsBegin?.milliseconds(until: now) ?? 0 < Self.callingPeriod else { return [] }
         // Half of the members can be a majority, because one member may not have been a voter yet.
-        return self.oldClusters.filter { members in
+        self.calledClusters(at: now).filter { members in
             !members.isEmpty && 2 * members.count { !$0.hasEnded && !isReused($0) } >= members.count
         }
     }
