@@ -33,6 +33,7 @@ import Testing
     func engine() async throws {
         let engine = FakeEngine()
         let agent = try TestServices(engine: engine)
+        agent.setLeases(FakeLeases())
         agent.setRaft(FakeRaftService.leading())
         let session = try await agent.loggedIn()
         #expect(try await session.call("Engine", 1, "Report") == ["workers": []])
@@ -81,6 +82,7 @@ import Testing
         #expect(rejection?.message.contains("fault-injection") == true)
         #expect(engine.calls.isEmpty)
         let agent = try TestServices(engine: engine, faultInjection: true)
+        agent.setLeases(FakeLeases())
         agent.setRaft(FakeRaftService.leading())
         let allowing = try await agent.loggedIn()
         _ = try await allowing.call("Engine", 1, "Fail", ["name": "raft"])
