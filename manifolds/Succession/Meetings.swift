@@ -43,7 +43,7 @@ struct Meetings: Sendable {
             let rival: [Restoration.Predecessor] = other.members.prefix(Restoration.limit).map {
                 Restoration.Predecessor(address: $0.address, peerAddress: $0.peerAddress)
             }
-            self.propose(.close(rival: rival))
+            self.propose(.close(rival: rival, lastToken: other.lastToken))
         }
         return effect
     }
@@ -78,7 +78,7 @@ extension Standing {
         case .outdated(let since) where now - since > .milliseconds(ServiceRecord.longestGapMilliseconds): break
         case .current, .outdated: self.isServing = state.hasServedForAMinute
         }
-        (self.hasHolders, self.canClose) = (state.hasHolders, state.canClose)
+        (self.hasHolders, self.canClose, self.lastToken) = (state.hasHolders, state.canClose, state.lastToken.rawValue)
         self.forced = state.restoration?.forced ?? []
     }
 }

@@ -27,6 +27,7 @@ package struct Standing: Sendable, Hashable, Codable {
     /// Whether the cluster has had a leader throughout the last minute, apart from elections.
     package var isServing: Bool = false
     package var hasHolders: Bool = false
+    package var lastToken: UInt64 = 0
     /// False while the cluster has the formats of release 1.0.0-rc.3.
     package var canClose: Bool = false
     /// The peer addresses of the controllers that have answered this cluster's `open --force`.

@@ -88,9 +88,10 @@ extension LeaseCommand {
             bytes.append((forced.isEmpty ? Tag.open : Tag.forcedOpen).rawValue)
             bytes.append(varint: wait)
             if !forced.isEmpty { bytes.append(addresses: forced) }
-        case .changeRestoration(.close(let rival)):
+        case .changeRestoration(.close(let rival, let token)):
             bytes.append(Tag.close.rawValue)
             bytes.append(rival)
+            bytes.append(varint: token)
         case .changeRestoration(.predecessorEnded(let address)):
             bytes.append(Tag.predecessorEnded.rawValue)
             bytes.append(text: address)
@@ -147,7 +148,8 @@ extension LeaseCommand {
             let (wait, forced): (UInt64, [String]) = try (reader.varint("wait"), reader.addresses())
             try reader.require(!forced.isEmpty, "addresses")
             self = .changeRestoration(.open(waitMilliseconds: wait, forced: forced))
-        case .close: self = .changeRestoration(.close(rival: try reader.predecessors()))
+        case .close:
+            self = try .changeRestoration(.close(rival: reader.predecessors(), lastToken: reader.varint("token")))
         case .predecessorEnded: self = .changeRestoration(.predecessorEnded(peerAddress: try reader.text("address")))
         }
     }

@@ -175,7 +175,7 @@ extension LeaseCommand {
         case .revoke(_, let holder, _): return holder.flatMap(LeaseLimits.violation(of:))
         case .pin(_, let entity), .unpin(_, let entity?): return LeaseLimits.violation(of: entity, as: "entity")
         case .unpin(_, entity: nil), .resolve, .changeRestoration(.predecessorEnded): return nil
-        case .changeRestoration(.close(let rival)): return rival.isEmpty ? "the other cluster has no members" : nil
+        case .changeRestoration(.close(let rival, _)): return rival.isEmpty ? "the other cluster has no members" : nil
         case .changeRestoration(.open(let wait, _)):
             return wait <= LeaseLimits.longest ? nil : "the wait is over \(LeaseLimits.longest) ms"
         case .changeAccount(let name, _, _), .rotateToken(let name, _, _, _, _), .changeModel(let name, _, _):

@@ -66,6 +66,17 @@ extension LeaseState {
         }
     }
 
+    /// Moves the tokens ahead of those of a running cluster, which has just reported `token` as its latest. Storage may
+    /// have seen its tokens by the time this cluster is opened again.
+    mutating func raiseTokens(aboveRival token: UInt64) {
+        // The margin of two minutes covers the age of the report.
+        let above: UInt64 = min(token, Founding.largestFirstToken) + 120_000_000
+        let now: UInt64 = min(self.service.lastDate, FencingToken.largestFromClock / 1_000) * 1_000
+        guard token > 0, above > self.lastToken.rawValue else { return }
+        self.lastToken = max(self.lastToken, FencingToken(min(above, Founding.largestFirstToken)))
+        self.tokenOffset = max(self.tokenOffset, self.lastToken.rawValue.distance(above: now))
+    }
+
     /// Raises `lastToken` for a log entry. Call this before global time advances.
     ///
     /// - Parameters:

@@ -27,8 +27,8 @@ package struct Restoration: Sendable, Hashable {
         ///
         /// `forced` has the peer addresses of the controllers that this cluster may override while they serve.
         case open(waitMilliseconds: UInt64, forced: [String] = [])
-        /// Closes the cluster, because it has met the one with these members.
-        case close(rival: [Predecessor])
+        /// Closes the cluster, because it has met the one with these members and this latest fencing token.
+        case close(rival: [Predecessor], lastToken: UInt64 = 0)
         case predecessorEnded(peerAddress: String)
     }
 
@@ -161,7 +161,8 @@ extension LeaseState {
         switch change {
         case .open(let wait, let forced) where self.closed != nil:
             self.restoration?.open(at: self.globalTime.advanced(byMilliseconds: wait), forced: forced)
-        case .close(let rival):
+        case .close(let rival, let token):
+            self.raiseTokens(aboveRival: token)
             if self.restoration == nil { self.restoration = Restoration(unrestored: self) }
             self.restoration?.close(rival: rival)
             // A candidate would get the next lease that ends.

@@ -67,8 +67,8 @@ struct Contents {
                 "model \(name) at version \(version): \(model.map(Self.text) ?? "none")"
             case .changeRestoration(.open(let wait, let forced)):
                 "open after \(wait)" + forced.map { ", forced over \($0)" }.joined()
-            case .changeRestoration(.close(let rival)):
-                "close because of \(rival.map { "\($0.address),\($0.peerAddress)" })"
+            case .changeRestoration(.close(let rival, let token)):
+                "close above token \(token) because of \(rival.map { "\($0.address),\($0.peerAddress)" })"
             case .changeRestoration(.predecessorEnded(let address)): "the predecessor at \(address) has ended"
             }
         let token = operation.token.map { ", if token \($0.rawValue)" } ?? ""

@@ -79,6 +79,26 @@ import Testing
         #expect(scene.state.restoration?.forced == [], "an old consent must not outlast a closing")
     }
 
+    @Test("a cluster that a newer one has closed keeps its tokens above that one's, however long it runs")
+    func tokensAfterMeeting() {
+        let start: UInt64 = 1_800_000_000_000
+        var older = LeaseState(Founding(date: start * 1_000, salt: 0))
+        var newer = older.restored(Founding(date: (start + 86_400_000) * 1_000, salt: 0), backupDate: start * 1_000)
+        _ = newer.apply(LeaseBatch(clock: .zero, date: start + 86_400_000, operations: []))
+        let close = Restoration.Change.close(rival: Self.members("x"), lastToken: newer.lastToken.rawValue)
+        let operation = LeaseOperation(
+            id: OperationID(high: 1, low: 1),
+            notAfter: at(5_000),
+            command: .changeRestoration(close)
+        )
+        _ = older.apply(LeaseBatch(clock: .zero, date: start + 86_460_000, operations: [operation]))
+        for days in [2, 400] as [UInt64] {
+            let batch = LeaseBatch(clock: .zero, date: start + days * 86_400_000, operations: [])
+            _ = (older.apply(batch), newer.apply(batch))
+            #expect(older.lastToken > newer.lastToken)
+        }
+    }
+
     @Test("an entry of version 10 can neither close a cluster nor force its opening")
     func olderFormats() throws {
         for change in [Restoration.Change.close(rival: Self.members("x")), .open(waitMilliseconds: 1, forced: ["x:2"])]
