@@ -125,6 +125,8 @@ extension BackupFile {
     ///
     /// - Parameter objection: returns what an existing backup is, if it must not be replaced.
     package func save(to path: String, unless objection: (BackupHeader) -> String?) throws(BackupError) {
+        let lock: Int32 = try Self.lockDirectory(of: path)
+        defer { close(lock) }
         if let reason = try Self.existingHeader(at: path).flatMap(objection) {
             throw BackupError(
                 "\(path) contains \(reason), so it was not replaced: choose another file, or move it away"
@@ -137,6 +139,8 @@ extension BackupFile {
     ///
     /// - Parameter now: becomes part of the name of a second file.
     package func saveLosingNothing(to path: String, now: Date) throws(BackupError) -> Placement {
+        let lock: Int32 = try Self.lockDirectory(of: path)
+        defer { close(lock) }
         var doubt: String?
         if try Self.hasContents(at: path) {
             let contents: Data = Self.map(path) ?? Data()
@@ -163,6 +167,14 @@ extension BackupFile {
             throw error
         }
         return .keptOldFile(as: kept, reason: doubt)
+    }
+
+    /// Waits until no other command saves a backup in the file's directory. The lock ends when the result is closed.
+    private static func lockDirectory(of path: String) throws(BackupError) -> Int32 {
+        try Self.hasContents(at: path)
+        let directory: Int32 = open(Self.target(of: path)?.deletingLastPathComponent().path ?? "", O_RDONLY | O_CLOEXEC)
+        flock(directory, LOCK_EX)
+        return directory
     }
 
     /// Appends the date to `stem`, or a later one if that name is in use.

@@ -191,6 +191,9 @@ import Testing
                 fails 1 holdfast backup notes
                 [ "$(cat notes)" = text ]
                 grep -c in-the-pipe notes.new-*
+                for n in 1 2 3 4 5 6 7; do holdfast backup notes & commands+=($!); done
+                wait ${commands[@]} || true
+                [ $(ls notes.new-* | wc -l) = 8 ]
                 """
             )
         }
