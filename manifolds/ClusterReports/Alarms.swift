@@ -111,7 +111,7 @@ extension ClusterView {
                 case .byRival(let address):
                     (
                         "The cluster is closed, because the one at \(address) grants the same leases.",
-                        "Stop one of them. To keep this one, then run 'holdfast cluster open --wait TIME'. With --force, it overrides the other one."
+                        "Stop one of them for good. To keep this one, then run 'holdfast cluster open --wait TIME'. With --force, it overrides the other one."
                     )
                 case .waiting:
                     (

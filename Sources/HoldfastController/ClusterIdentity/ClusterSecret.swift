@@ -114,7 +114,8 @@ package struct ClusterSecret: Sendable, Codable {
             self.founders == nil && self.model ?? backup.model == backup.model
             && trusted.values.allSatisfy { TimeInterval($0) <= own.notBefore.timeIntervalSince1970 }
         guard !mayBeLater else { return nil }
-        return "the backup's cluster did not have the authority of this secret: check that it is the right backup, and "
+        return
+            "this secret belongs to another cluster than the backup, or its authority was replaced: check that it is the right backup, and "
             + "use that cluster's current secret. To restore it with a new authority, give the controllers a new secret "
             + "from 'holdfastd secret create'"
     }

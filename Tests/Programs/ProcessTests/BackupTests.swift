@@ -98,7 +98,7 @@ import Testing
                     renew
                     stop; rm -r main/data; run
                     fails 1 holdfastd create --config main.json --from staging 2>errors
-                    grep 'did not have the authority' errors
+                    grep 'belongs to another cluster' errors
                     holdfastd create --config main.json --from earlier
                     works main/client.json
                     """
