@@ -66,8 +66,9 @@ extension EngineRunner {
     /// so they must not run on the engine's thread.
     func releaseEnded() {
         guard !self.ended.workers.isEmpty || !self.ended.values.isEmpty else { return }
-        let ended = exchange(&self.ended, with: ([], []))
-        Task.detached(executorPreference: WorkerThreads.shared) { withExtendedLifetime(ended) {} }
+        // Pass them in a box, because this thread could otherwise drop the last reference.
+        let box = Locked(Optional(exchange(&self.ended, with: ([], []))))
+        WorkerThreads.shared.call { withExtendedLifetime(box.withLock { $0.take() }) {} }
     }
 
     private func start(_ id: ManifoldID, _ generation: Int) {

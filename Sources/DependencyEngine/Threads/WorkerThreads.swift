@@ -24,8 +24,13 @@ final class WorkerThreads: TaskExecutor {
     private static let warningAfterSeconds = 5
 
     fileprivate struct Job {
-        /// A part of a task, which runs until the task ends or has to wait.
-        let part: UnownedJob
+        enum Work {
+            /// A part of a task, which runs until the task ends or has to wait.
+            case part(UnownedJob)
+            case call(@Sendable () -> Void)
+        }
+
+        let work: Work
         /// The worker that the task belongs to. Nil for other tasks, for example the one that writes log lines.
         let worker: WorkerHandle?
         /// Set if the task runs a readiness or liveness check. Such a job does not count towards the worker's limit on
@@ -89,12 +94,21 @@ final class WorkerThreads: TaskExecutor {
     private let wakeUp = DispatchSemaphore(value: 0)
 
     func enqueue(_ job: consuming ExecutorJob) {
-        self.add(Job(part: UnownedJob(job), worker: nil))
+        self.add(Job(work: .part(UnownedJob(job)), worker: nil))
     }
 
     /// Runs a part of a task that belongs to `worker`.
     func enqueue(_ job: consuming ExecutorJob, of worker: WorkerHandle) {
-        let job = Job(part: UnownedJob(job), worker: worker)
+        self.admit(Job(work: .part(UnownedJob(job)), worker: worker), of: worker)
+    }
+
+    /// Calls `body` without a task, which would cost more than most such calls. It may block.
+    func call(for worker: WorkerHandle? = nil, _ body: @escaping @Sendable () -> Void) {
+        let job = Job(work: .call(body), worker: worker)
+        if let worker { self.admit(job, of: worker) } else { self.add(job) }
+    }
+
+    private func admit(_ job: Job, of worker: WorkerHandle) {
         let (admitted, mustWatch) = self.state.withLock { _ -> (Job?, Bool) in
             let admitted = worker.share.jobs.admit(job)
             return (admitted, admitted == nil && !exchange(&worker.share.isWatched, with: true))
@@ -104,7 +118,7 @@ final class WorkerThreads: TaskExecutor {
     }
 
     func enqueue(_ job: consuming ExecutorJob, of probe: ProbeExecutor) {
-        self.add(Job(part: UnownedJob(job), worker: probe.worker, probe: probe))
+        self.add(Job(work: .part(UnownedJob(job)), worker: probe.worker, probe: probe))
     }
 
     /// Whether a task of this worker runs or waits for a thread.
@@ -170,10 +184,14 @@ final class WorkerThreads: TaskExecutor {
             withSignalStack {
                 while let job = self.nextJob(activity) {
                     attributingCrashes(to: job.worker?.log.manifold ?? "") {
-                        job.part.runSynchronously(
-                            on: job.probe?.asUnownedTaskExecutor() ?? job.worker?.asUnownedTaskExecutor()
-                                ?? self.asUnownedTaskExecutor()
-                        )
+                        switch job.work {
+                        case .call(let body): body()
+                        case .part(let part):
+                            part.runSynchronously(
+                                on: job.probe?.asUnownedTaskExecutor() ?? job.worker?.asUnownedTaskExecutor()
+                                    ?? self.asUnownedTaskExecutor()
+                            )
+                        }
                     }
                 }
             }

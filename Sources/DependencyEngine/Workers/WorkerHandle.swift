@@ -96,7 +96,7 @@ final class WorkerHandle: TaskExecutor {
         self.tasks.advance(to: phase)
         guard phase == .stopping else { return }
         self.cancelProbe()
-        Task.detached(executorPreference: self) { self.asActivity { self.withContext(self.beginGracefulShutdown) } }
+        WorkerThreads.shared.call(for: self) { self.asActivity { self.withContext(self.beginGracefulShutdown) } }
     }
 
     /// Cancels the start function or the worker, whichever runs now.
@@ -117,7 +117,7 @@ final class WorkerHandle: TaskExecutor {
         guard let task else { return }
         // A test clock must not move on before the cancellation has arrived.
         self.tasks.countAwake(1, isCheck: true)
-        Task.detached(executorPreference: WorkerThreads.shared) { [name = self.log.manifold, tasks = self.tasks] in
+        WorkerThreads.shared.call { [name = self.log.manifold, tasks = self.tasks] in
             attributingCrashes(to: name) { task.cancel() }
             tasks.countAwake(-1, isCheck: true)
         }
