@@ -95,7 +95,10 @@ extension Manifold {
     ) -> Manifold {
         let wrap = Self.wrapper(
             ready: Self.probe(ready) { (worker: HostedService<S>) in worker.service },
-            provides: { provides($0.service) }
+            provides: { provides($0.service) },
+            // In a task that prefers an executor, `merge` of swift-async-algorithms can deadlock when it is cancelled,
+            // and most services use it through `cancelOnGracefulShutdown()`.
+            usesSwiftThreads: true
         )
         let (site, edges) = ("\(fileID):\(line)", Self.edges(repeat each input))
         return Manifold(resource, site: site, edges: edges, isProbed: ready != nil) {
@@ -260,7 +263,8 @@ extension Manifold {
     /// Returns a function that creates the `StartedWorker` for a worker.
     package static func wrapper<W: Worker, Provided: Sendable>(
         ready: (@Sendable @concurrent (W) async throws -> Void)?,
-        provides: @escaping @Sendable (W) -> Provided
+        provides: @escaping @Sendable (W) -> Provided,
+        usesSwiftThreads: Bool = false
     ) -> @Sendable (W) -> StartedWorker {
         // Most workers are not a `ReportingWorker`. Check this once for each declaration, so that their starts can skip
         // the cast below, which is slow.
@@ -276,7 +280,8 @@ extension Manifold {
                 output: { TypedOutput(provides(worker)) },
                 probe: probe,
                 report: report,
-                isStandby: canWait && (worker as? any StandbyWorker)?.beginsAsStandby == true
+                isStandby: canWait && (worker as? any StandbyWorker)?.beginsAsStandby == true,
+                usesSwiftThreads: usesSwiftThreads
             )
         }
     }
@@ -322,10 +327,5 @@ private final class JobWorker<Result: Sendable>: Worker {
 private struct HostedService<Hosted: Service>: Worker {
     let service: Hosted
 
-    func run(_ context: WorkerContext) async throws {
-        // A task of its own runs on Swift's threads. In a task that prefers an executor, `merge` of
-        // swift-async-algorithms can deadlock when it is cancelled, and most services use it through
-        // `cancelOnGracefulShutdown()`.
-        try await Task { try await self.service.run() }.valueForwardingCancellation
-    }
+    func run(_ context: WorkerContext) async throws { try await self.service.run() }
 }

@@ -16,14 +16,18 @@ public struct Manifold: Sendable {
         let report: (@Sendable @concurrent () async -> [String: String])?
         /// Whether the worker first waits for something such as a lease, without a time limit; see `StandbyWorker`.
         let isStandby: Bool
+        /// Whether the worker's task prefers no executor.
+        let usesSwiftThreads: Bool
 
         init(
             worker: any Worker,
             output: @escaping @Sendable () -> any Output,
             probe: (@Sendable @concurrent () async throws -> Void)? = nil,
             report: (@Sendable @concurrent () async -> [String: String])? = nil,
-            isStandby: Bool = false
+            isStandby: Bool = false,
+            usesSwiftThreads: Bool = false
         ) {
+            self.usesSwiftThreads = usesSwiftThreads
             self.worker = worker
             self.output = output
             self.probe = probe

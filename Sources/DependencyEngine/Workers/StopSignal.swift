@@ -79,7 +79,7 @@ struct WorkerTasks: Sendable {
         var isCancelled = false
         /// Whether the engine has cancelled loans of the worker's output.
         var hasCancelledLoans = false
-        /// Whether the worker got a new task, because the task of its start function was cancelled.
+        /// Whether the worker got a new task after its start function; see `WorkerHandle.begin`.
         var hasSecondTask = false
         /// The task that checks repeatedly whether the worker is ready, and then whether it is alive.
         var probeTask: Task<Void, Never>?

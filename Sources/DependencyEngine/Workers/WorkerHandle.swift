@@ -4,8 +4,8 @@ import Logging
 /// Runs a manifold once: first its start function, and then the worker that this function returns. Reports to the
 /// engine when they return or throw an error, and when the worker is ready.
 ///
-/// All tasks of the worker run on `WorkerThreads`. The handle is their executor, so that `WorkerThreads` knows which
-/// worker uses a thread.
+/// The tasks of the worker run on `WorkerThreads`, except for the `run` of a service. The handle is their executor, so
+/// that `WorkerThreads` knows which worker uses a thread.
 final class WorkerHandle: TaskExecutor {
     let id: ManifoldID
     let manifold: SharedManifold
@@ -56,10 +56,10 @@ final class WorkerHandle: TaskExecutor {
 
     /// Creates a task that runs a worker. If `started` is nil, the task first calls the start function.
     private func createTask(for started: Manifold.StartedWorker?) {
-        let task = Task(executorPreference: self) { await self.run(started) }
+        let task = Task(executorPreference: started?.usesSwiftThreads == true ? nil : self) { await self.run(started) }
         let isCancelled = self.tasks.state.withLock { state -> Bool in
-            // Do not store this task if the worker already has a newer one. If the start function was cancelled, its
-            // task creates a second task for the worker, and may have stored it before this code runs.
+            // Do not store this task if the worker already has a newer one. The task of the start function can create a
+            // second task for the worker, and may have stored it before this code runs.
             guard state.stage != .ended, state.hasSecondTask == (started != nil) else { return false }
             state.task = task
             return state.isCancelled
@@ -73,9 +73,12 @@ final class WorkerHandle: TaskExecutor {
         do {
             guard let started = try await self.start(or: started) else { return }
             try await started.worker.run(self.context())
-            self.end(self.tasks.phase == .running ? UnexpectedReturn() : nil)
+            guard self.tasks.phase == .running else { return self.end(nil) }
+            throw UnexpectedReturn()
         } catch {
-            self.end(error)
+            // The user's `classify` and shutdown handlers may block, so they must not use Swift's threads.
+            guard started?.usesSwiftThreads == true else { return self.end(error) }
+            WorkerThreads.shared.call(for: self) { self.withContext { self.end(error) } }
         }
     }
 
@@ -148,21 +151,21 @@ final class WorkerHandle: TaskExecutor {
     /// Reports that the start function has returned, and returns the worker that the caller must run.
     ///
     /// If the start function was cancelled, this method returns nil and runs the worker in a second task, so that the
-    /// worker can clean up.
+    /// worker can clean up. A service always gets a second task, and the first one ends.
     @inline(never)
     private func begin(_ started: Manifold.StartedWorker) -> Manifold.StartedWorker? {
-        let needsSecondTask = self.tasks.state.withLock { state in
+        let (wasCancelled, needsSecondTask): (Bool, Bool) = self.tasks.state.withLock { state in
+            let wasCancelled: Bool = exchange(&state.isCancelled, with: false) || Task.isCancelled
             state.stage = .worker
-            state.hasSecondTask = state.isCancelled || Task.isCancelled
+            state.hasSecondTask = wasCancelled || started.usesSwiftThreads
             if state.hasSecondTask { state.task = nil }
-            state.isCancelled = false
             state.started = started
-            return state.hasSecondTask
+            return (wasCancelled, state.hasSecondTask)
         }
         if started.isStandby { self.send(.standby) } else { self.reportStart(started) }
         if self.readiness.isSignalled, self.tasks.state.withLock({ $0.hasCalledReady }) { self.reportReady() }
         // The loss of a permit has cancelled only the start function.
-        if needsSecondTask, self.coverages.contains(where: \.permit.isLost) { self.permitWasLost() }
+        if wasCancelled, self.coverages.contains(where: \.permit.isLost) { self.permitWasLost() }
         if needsSecondTask { self.createTask(for: started) }
         return needsSecondTask ? nil : started
     }
