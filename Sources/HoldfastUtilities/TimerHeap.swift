@@ -35,11 +35,20 @@ package struct TimerHeap<Value: Sendable>: Sendable {
     }
 
     package mutating func insert(_ value: Value, at time: Duration) -> TimerID {
-        self.lastNumber += 1
-        let id = TimerID(number: self.lastNumber)
-        self.values[id] = value
-        self.order.insert(Entry(time: time, id: id))
+        let id: TimerID = self.newID()
+        self.insert((id, time, value))
         return id
+    }
+
+    /// Returns an id for a timer that may be inserted later.
+    package mutating func newID() -> TimerID {
+        self.lastNumber += 1
+        return TimerID(number: self.lastNumber)
+    }
+
+    package mutating func insert(_ timer: Timer) {
+        self.values[timer.id] = timer.value
+        self.order.insert(Entry(time: timer.time, id: timer.id))
     }
 
     /// Removes a timer and returns its value. Returns nil if there is no such timer any more.

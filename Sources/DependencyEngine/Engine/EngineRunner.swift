@@ -241,7 +241,7 @@ extension EngineRunner {
     private func endTurn() {
         self.launchWorkers()
         self.turns.set(nil, generation: 0)
-        guard let deadline = self.machine.nextDeadline(), self.machine.state != .stopped else { return }
+        guard let deadline = self.machine.nextWakeUp(), self.machine.state != .stopped else { return }
         self.timer.set(to: deadline, clock: self.clock) { [weak self] in self?.post(.timer($0)) }
     }
 

@@ -76,8 +76,7 @@ package struct EngineMachine: Sendable {
     /// The time at which the current message is processed, as the duration since the engine was created.
     package var now = Duration.zero
     var actions: [MachineAction] = []
-    /// The pending timers. A timer counts as cancelled as soon as its `MachineNode` no longer stores the timer's id.
-    var timers = TimerHeap<ManifoldID>()
+    var timers = MachineTimers()
     /// Earlier changes of the manifolds' states, for timelines and impact analysis. `EngineMachine` itself never reads
     /// them.
     package var history = TransitionHistory()
@@ -166,93 +165,5 @@ package struct EngineMachine: Sendable {
         // case, the manifold may start immediately.
         self.setState(id, .down(until > self.now ? hold : nil))
         if until > self.now { self.nodes[id].stateTimer = self.timers.insert(id, at: until) }
-    }
-}
-
-// MARK: Timers
-
-extension EngineMachine {
-    /// The time at which the engine must send the next `EngineMessage.timer`. Nil if there is no deadline.
-    package mutating func nextDeadline() -> Duration? {
-        while let timer = self.timers.first, !self.isSet(timer) { self.timers.cancel(timer.id) }
-        var next = self.timers.nextTime
-        if let at = self.shutdown.nextDeadline, at < next ?? .longestDelay { next = at }
-        if let at = self.missingNamesCheckAt, at < next ?? .longestDelay { next = at }
-        if let at = self.leaderChecks.nextCheck, at < next ?? .longestDelay { next = at }
-        if let at = self.firstStarts?.endsAt, at < next ?? .longestDelay { next = at }
-        return next
-    }
-
-    mutating func fireTimers() {
-        while let deadline = self.nextDeadline(), deadline <= self.now {
-            if self.missingNamesCheckAt == deadline {
-                self.warnAboutMissingNames()
-                continue
-            }
-            if self.leaderChecks.nextCheck == deadline {
-                self.checkLeaders()
-                continue
-            }
-            if self.firstStarts?.endsAt == deadline {
-                self.endFirstStartsIfDone()
-                continue
-            }
-            guard let timer = self.timers.first, timer.time == deadline else {
-                self.handleShutdownDeadline(deadline)
-                continue
-            }
-            self.timers.cancel(timer.id)
-            let id = timer.value
-            if self.nodes[id].settleTimer == timer.id {
-                self.settleWindowEnded(id)
-            } else if self.nodes[id].loanTimer == timer.id {
-                self.loanTimeEnded(id)
-            } else {
-                self.nodes[id].stateTimer = nil
-                self.transition(id, on: .timeout)
-            }
-        }
-    }
-
-    private func isSet(_ timer: TimerHeap<ManifoldID>.Timer) -> Bool {
-        let id = timer.value
-        return self.nodes[id].stateTimer == timer.id || self.nodes[id].settleTimer == timer.id
-            || self.nodes[id].loanTimer == timer.id
-    }
-
-    /// Sets the timer for the current state of a manifold. The manifold gets the trigger `timeout` if it is still in
-    /// this state after `time`.
-    mutating func setStateTimer(_ id: ManifoldID, after time: Duration) {
-        self.nodes[id].stateTimer = self.timers.insert(id, at: self.now + time)
-        // Cancelled timers usually stay in the queue until their time has come. If the queue has become large, remove
-        // them now.
-        if self.timers.count > 256, self.timers.count > 8 * self.nodes.count {
-            let machine = self
-            self.timers.cancelAll { !machine.isSet($0) }
-        }
-    }
-
-    func extraTime(_ id: ManifoldID) -> Duration {
-        self.shutdown.steps.isHurried ? .zero : self.nodes[id].extendedUntil - self.now
-    }
-
-    mutating func failSlowStart(_ id: ManifoldID) {
-        let message = "its start did not end within \(self.startDeadline(id))"
-        self.failRunning(id, MachineFailure(kind: .failed, message: message), .startTooSlow)
-    }
-
-    mutating func failNotReady(_ id: ManifoldID, waitingFor: String?) {
-        let remedy = self.nodes[id].manifold?.isFromFile == true ? #"; if it needs longer, raise "start-timeout""# : ""
-        let message = self.notReadyText(id, waitingFor: waitingFor) + remedy
-        self.failRunning(id, MachineFailure(kind: .failed, message: message), .readyTooSlow)
-    }
-
-    private func notReadyText(_ id: ManifoldID, waitingFor: String?) -> String {
-        let readiness = self.nodes[id].readiness
-        let text = "it was not ready within \(readiness.deadline ?? .zero)"
-        if readiness.isSignalled {
-            return text + (waitingFor.map { ", it waits for \($0)" } ?? ": it never reported that it is ready")
-        }
-        return text + (waitingFor.map { ", its probe last failed with: \($0)" } ?? ", its probe never returned")
     }
 }

@@ -222,6 +222,6 @@ import Testing
             rig.ended("a")
         }
         #expect(rig.node("a").generation == 1001)
-        #expect(rig.machine.timers.count <= 257)
+        #expect(rig.machine.timers.heap.count + rig.machine.timers.unsorted.count <= 257)
     }
 }
