@@ -196,6 +196,7 @@ extension EngineRunner {
 
     @discardableResult
     func apply(_ plan: GraphPlan) -> GraphChanges {
+        self.takeOverLoans()
         self.logCovers(of: plan)
         var changes = self.machine.apply(self.addingSavedParks(to: plan), now: self.clock.elapsed)
         changes.rejected = plan.rejected

@@ -45,8 +45,12 @@ extension Engine {
         isolation: isolated (any Actor)? = #isolation,
         _ body: (Value) async throws -> Result
     ) async throws -> Result {
-        let (value, loan) = try await self.runner.lend(resource, within: limit, through: self)
-        defer { self.runner.onThread { $0.end(loan) } }
+        // A pending message, such as a request to shut down, comes before this call.
+        let offered: (Value, Loan)? =
+            self.runner.hasMessages ? nil : self.runner.desk.beginLoan(of: .init(resource.name, in: self))
+        let (value, loan): (Value, Loan) =
+            if let offered { offered } else { try await self.runner.lend(resource, within: limit, through: self) }
+        defer { if !self.runner.desk.end(loan) { self.runner.onThread { $0.end(loan) } } }
         return try await loan.run(isolation: isolation) { try await body(value) }
     }
 }
@@ -92,7 +96,9 @@ extension EngineRunner {
             if let id = self.machine.ids[name], self.machine.canLend(id, to: borrower),
                 let worker = self.slots[id].handle
             {
-                return (try self.output(of: worker), try self.beginLoan(from: worker))
+                return (
+                    try self.output(of: worker), try self.beginLoan(from: worker, as: .init(resource.name, in: engine))
+                )
             }
             try self.requireInstalled(name)
             if let id = self.machine.ids[name], let obstacle = self.machine.obstacle(toLoanOf: id, to: borrower) {
@@ -122,35 +128,46 @@ extension EngineRunner {
         )
     }
 
-    private func beginLoan(from worker: WorkerHandle) throws(EngineError) -> Loan {
+    /// Also offers the value for further loans if its worker is ready.
+    private func beginLoan(from worker: WorkerHandle, as name: LoanDesk.Name) throws(EngineError) -> Loan {
         let own = worker.manifold.isJob ? nil : worker.tasks.state.withLock { $0.ownCoverage }
         let node = self.machine.nodes[worker.id]
-        let loan = Loan(
-            lender: worker,
-            coverages: worker.coverages + [own].compactMap(\.self),
-            installTenures: node.installTenures + (own == nil ? [] : [node.ownTenure ?? Tenure.ended])
-        )
-        guard worker.beginActivity(isLoan: true) else {
+        let offer: LoanDesk.Offer? = self.slots[worker.id].output.map {
+            LoanDesk.Offer(
+                lender: worker,
+                output: $0,
+                coverages: worker.coverages + [own].compactMap(\.self),
+                installTenures: node.installTenures + (own == nil ? [] : [node.ownTenure ?? Tenure.ended])
+            )
+        }
+        guard let offer, let loan = Loan(offer) else {
             throw .notReady(manifold: worker.log.manifold, cause: "it has ended")
         }
-        // Add the loan before the check. If the permit is lost after the check, its holder then finds the loan.
-        for coverage in loan.coverages { coverage.add(loan) }
-        if let lost = loan.coverages.first(where: \.permit.isLost) {
-            for coverage in loan.coverages { coverage.remove(loan) }
-            worker.endActivity(isLoan: true)
-            throw .notReady(manifold: worker.log.manifold, cause: lost.permit.endReason)
+        self.record(loan)
+        if node.isReady {
+            self.desk.offer(offer, as: name)
+            self.hasOffers = true
+        } else {
+            self.performChange()
         }
-        self.slots[worker.id].loans[ObjectIdentifier(loan)] = loan
-        self.machine.beginLoan(of: worker.id)
-        if !self.machine.nodes[worker.id].isRunning { self.performChange() }
         return loan
+    }
+
+    private func record(_ loan: Loan) {
+        self.slots[loan.lender.id].loans[ObjectIdentifier(loan)] = loan
+        self.machine.beginLoan(of: loan.lender.id)
+    }
+
+    /// Call this before the machine handles a message or a plan; see `LoanDesk`.
+    func takeOverLoans() {
+        guard exchange(&self.hasOffers, with: false) else { return }
+        for loan in self.desk.close() { self.record(loan) }
     }
 
     fileprivate func end(_ loan: Loan) {
         let id = loan.lender.id
         let wasAbandoned = self.slots[id].loans.removeValue(forKey: ObjectIdentifier(loan)) == nil
-        for coverage in loan.coverages { coverage.remove(loan) }
-        if !wasAbandoned { loan.lender.endActivity(isLoan: true) }
+        loan.end(wasAbandoned: wasAbandoned)
         // If the worker is not stopping, the end of a loan only changes a counter. `process` would needlessly wake the
         // readers of `changes()` then.
         if !wasAbandoned, self.machine.nodes[id].isRunning { return self.machine.endLoans(of: id) }
@@ -164,7 +181,8 @@ extension EngineRunner {
                 self.machine.ids[log.manifold].flatMap { self.slots[$0].handle?.log === log ? $0 : nil }
             },
             lenders: task.loans.filter {
-                $0.lender.engine === self && self.slots[$0.lender.id].loans[ObjectIdentifier($0)] != nil
+                $0.lender.engine === self
+                    && (self.slots[$0.lender.id].loans[ObjectIdentifier($0)] != nil || self.desk.has($0))
             }.map(\.lender.id)
         )
     }

@@ -18,7 +18,7 @@ package actor EngineRunner {
         var isPublished = false
         /// The ids of the `waiters` that wait for the end of `handle`.
         var endWaits: [UInt64] = []
-        /// The loans of the latest output that have neither ended nor been abandoned.
+        /// The loans of the latest output that have neither ended nor been abandoned, except those of `desk`.
         var loans: [ObjectIdentifier: Loan] = [:]
     }
 
@@ -33,6 +33,9 @@ package actor EngineRunner {
     var ended: (workers: [WorkerHandle], values: [any AnyObject & Sendable]) = ([], [])
     nonisolated let events = EventBroadcast()
     private nonisolated let mailbox = Mailbox()
+    nonisolated let desk = LoanDesk()
+    /// Whether `desk` can have offers or loans.
+    var hasOffers = false
     private var timer = DeadlineTimer()
     /// A cell that changes each time the engine has processed messages. Each change wakes the readers of `changes()`.
     private nonisolated let turns = OutputCell(name: "turns")
@@ -162,7 +165,7 @@ extension EngineRunner {
         if self.mailbox.append(message) { self.scheduleTurn() }
     }
 
-    var hasMessages: Bool { !self.mailbox.isIdle }
+    nonisolated var hasMessages: Bool { !self.mailbox.isIdle }
 
     private nonisolated func scheduleTurn() {
         self.onThread { $0.processMailbox() }
@@ -195,6 +198,7 @@ extension EngineRunner {
     }
 
     private func handle(_ message: EngineMessage) {
+        self.takeOverLoans()
         switch message {
         case .timer(let deadline): self.timer.fired(at: deadline)
         case .worker(let id, let generation, .started(let output?)),

@@ -14,14 +14,22 @@ final class Loan: Covered {
     let installTenures: [TenureID]
     /// The worker that has called `withValue`, if any.
     private let borrower = WorkerContext.current
-    /// Becomes true when the engine cancels the loan, or false when the borrower's closure returns first.
-    private let isCancelled = FirstResult<Bool>()
+    private let task = ChildTask()
 
-    init(lender: WorkerHandle, coverages: [Coverage], installTenures: [TenureID]) {
-        (self.lender, self.coverages, self.installTenures) = (lender, coverages, installTenures)
+    /// Fails if the lender has ended. Check the permits afterwards: if one is lost later, its holder finds the loan.
+    init?(_ offer: LoanDesk.Offer) {
+        guard offer.lender.beginActivity(isLoan: true) else { return nil }
+        (self.lender, self.coverages, self.installTenures) = (offer.lender, offer.coverages, offer.installTenures)
+        for coverage in self.coverages { coverage.add(self) }
     }
 
-    func cancel() { self.isCancelled.complete(.success(true)) }
+    func end(wasAbandoned: Bool) {
+        for coverage in self.coverages { coverage.remove(self) }
+        if !wasAbandoned { self.lender.endActivity(isLoan: true) }
+    }
+
+    /// The handlers of the cancellation are the user's code and may block, so they run on one of the `WorkerThreads`.
+    func cancel() { WorkerThreads.shared.call { self.task.cancel() } }
 
     var engine: EngineRunner { self.lender.engine }
     var title: String { "a call of withValue for \(self.lender.log.manifold)" }
@@ -32,40 +40,72 @@ final class Loan: Covered {
 
     /// Runs `body` with the caller's isolation. It gets a child task, so that `cancel` does not cancel the caller.
     ///
-    /// - Throws: The error of `body`. If `cancel` has ended `body` with a `CancellationError`,
-    ///   `EngineError.Code.notReady`.
+    /// - Throws: The error of `body`. `EngineError.Code.notReady` if a permit is already lost, or if `cancel` has ended
+    ///   `body` with a `CancellationError`.
     func run<Result>(isolation: isolated (any Actor)?, _ body: () async throws -> Result) async throws -> Result {
-        try await withoutActuallyEscaping(body) { body in
+        if let lost: Coverage = self.coverages.first(where: \.permit.isLost) {
+            throw EngineError.notReady(manifold: self.lender.log.manifold, cause: lost.permit.endReason)
+        }
+        return try await withoutActuallyEscaping(body) { body in
             let call = Call(body)
-            let wasCancelled = await self.supervise(call, on: isolation)
-            do { return try call.value() } catch is CancellationError where wasCancelled && !Task.isCancelled {
+            let child: @Sendable @concurrent () async -> Void = { [actor = isolation] in await self.run(call, on: actor)
+            }
+            await withDiscardingTaskGroup(isolation: isolation) { group in
+                if #available(macOS 26, *) {
+                    group.addImmediateTask(operation: child)
+                } else {
+                    group.addTask(operation: child)
+                }
+            }
+            do { return try call.value() } catch is CancellationError where self.task.isCancelled && !Task.isCancelled {
                 throw EngineError.notReady(manifold: self.lender.log.manifold, cause: "it has stopped during the call")
             }
         }
     }
 
-    /// Returns whether the loan was cancelled. This method does not run on the caller's actor, so that it can cancel a
-    /// closure that keeps that actor busy.
-    @concurrent private func supervise<Result>(_ call: Call<Result>, on actor: (any Actor)?) async -> Bool {
-        await withDiscardingTaskGroup { group in
-            group.addTask {
-                await Self.$enclosing.withValue(Self.enclosing + [self]) {
-                    await Permits.$current.withValue(.current.adding(missing: self.coverages)) {
-                        await call.run(isolation: actor)
-                    }
-                }
-                self.isCancelled.complete(.success(false))
+    private func run<Result>(_ call: Call<Result>, on actor: (any Actor)?) async {
+        self.task.begin()
+        defer { self.task.end() }
+        await Self.$enclosing.withValue(Self.enclosing + [self]) {
+            guard !self.coverages.isEmpty else { return await call.run(isolation: actor) }
+            await Permits.$current.withValue(.current.adding(missing: self.coverages)) {
+                await call.run(isolation: actor)
             }
-            let isCancelled = (try? await self.isCancelled.value()) == true
-            if isCancelled { group.cancelAll() }
-            return isCancelled
+        }
+    }
+}
+
+/// Cancels a child task from another thread, without a task that supervises it.
+///
+/// The lock guards the handle of the task. The task removes that handle before it ends, so it is never used later.
+private struct ChildTask: @unchecked Sendable {
+    private let state = Locked<(task: UnsafeCurrentTask?, isCancelled: Bool)>((nil, false))
+
+    var isCancelled: Bool { self.state.withLock { $0.isCancelled } }
+
+    /// The task itself calls this first, and `end` last.
+    func begin() {
+        withUnsafeCurrentTask { task in
+            self.state.withLock { state in
+                state.task = task
+                if state.isCancelled { task?.cancel() }
+            }
+        }
+    }
+
+    func end() { self.state.withLock { $0.task = nil } }
+
+    func cancel() {
+        self.state.withLock { state in
+            state.isCancelled = true
+            state.task?.cancel()
         }
     }
 }
 
 /// Passes a closure to a child task, and its result back.
 ///
-/// The task group in `Loan.supervise` guards the properties: the caller uses them only before and after that group. The
+/// The task group in `Loan.run` guards the properties: the caller uses them only before and after that group. The
 /// closure also runs with the caller's isolation.
 private final class Call<Value>: @unchecked Sendable {
     private var body: (() async throws -> Value)?
