@@ -74,7 +74,7 @@ struct RunningStack: Supervised {
 
     func observeStop() async {
         let runner = self.control.engine.runner
-        let running = await runner.runningWorkers.filter(\.isRunningFromFile).map(\.name)
+        let running = await runner.runningWorkers.filter(\.isRunningExternally).map(\.name)
         let awaited = await runner.endingWorkers.filter(running.contains)
         self.progress.withLock {
             $0.logStop(

@@ -89,7 +89,7 @@ struct Stack: FileSetRules {
         guard selected.contains(entry.name), !adapted.declaration.endsStack,
             programs.inputs(of: programs.entries.filter(self.awaits).map(\.name)).contains(entry.name)
         else { return manifold }
-        let wasManualJob = exchange(&manifold.isManualJob, with: false)
+        let wasManualJob = !exchange(&manifold.isRepeatable, with: true)
         return wasManualJob ? manifold.limitedForAwaitedJob(attempts: 1) : manifold.limitedForAwaitedJob()
     }
 }

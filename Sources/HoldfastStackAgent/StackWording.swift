@@ -28,7 +28,7 @@ struct StackWording: AgentWording {
         case .starting, .started: program.isJob ? "running" : "starting"
         case .backingOff: program.failuresInARow > 0 ? "failed" : "waiting"
         case .parked where !program.isParkedOnRequest: "failed"
-        case .parked where program.isManualJob && program.failuresInARow > 0: "failed"
+        case .parked where program.needsRequestForEachRun && program.failuresInARow > 0: "failed"
         case .parked: "stopped"
         default: program.state.rawValue
         }
@@ -100,7 +100,7 @@ struct StackWording: AgentWording {
     func line(for event: EngineEvent, of program: WorkerSummary?) -> EventLine {
         guard let program else { return event.engineState == .stopping ? .text("stopping the stack") : .hidden }
         // The connection to the cluster is not one of the user's programs, so show it only if it fails.
-        guard !program.isDeclaredInCode || event.error != nil else { return .hidden }
+        guard !program.runsInProcess || event.error != nil else { return .hidden }
         return self.text(of: event, program).map { .text("\(program.name) \($0)") } ?? .hidden
     }
 

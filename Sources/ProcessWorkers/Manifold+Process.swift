@@ -70,7 +70,8 @@ extension Manifold {
         )
     }
 
-    private var asProgram: Manifold { self.with(\.beginsOnTrial, true) }
+    /// A program can be ready as soon as it starts, which does not show that it works.
+    private var asProgram: Manifold { self.with(\.trialTime, .seconds(1)) }
 
     private static func start(
         _ program: Program,

@@ -114,7 +114,7 @@ extension EngineRunner {
         var named: [ManifoldID] = []
         for name in names { named += try self.machine.manifolds(called: name) }
         if request != .bounce {
-            named.removeAll { nodes[$0].isRunning && !(nodes[$0].isManualJob && nodes[$0].isReady) }
+            named.removeAll { nodes[$0].isRunning && !(nodes[$0].needsRequestForEachRun && nodes[$0].isReady) }
         }
         let users = self.machine.allUsers(of: named) {
             !nodes[$0.manifold].isFinishedJob && !nodes[$0.manifold].inputs[$0.input].isHandle
@@ -122,7 +122,7 @@ extension EngineRunner {
         return Set(users.keys.map { nodes[$0].name })
     }
 
-    /// Keeps the manual jobs among these workers from running later, unless they have begun. Returns their names.
+    /// Keeps the jobs that need a request among these workers from running later, unless they have begun. Returns their names.
     @discardableResult
     package func withdrawRequests(for names: [String]) -> [String] {
         let ids: [ManifoldID] = self.machine.pendingJobs(among: names.compactMap { self.machine.ids[$0] })
@@ -153,11 +153,13 @@ extension EngineRunner {
         try self.machine.manifolds(called: name).compactMap { self.slots[$0].handle }
     }
 
-    /// The copies of the program with this name, ordered by their numbers. Empty for any other name.
-    package func copies(of name: String) -> [String] {
+    /// The interchangeable members of the group with this name, ordered by their numbers. Empty for any other name.
+    package func interchangeableMembers(of name: String) -> [String] {
         let members = self.machine.groupIDs[name].map { self.machine.groups[$0].members } ?? []
-        return members.compactMap { self.machine.futureManifold($0, without: []) }.filter(\.isCopy).map(\.name)
-            .sorted { ($0.utf8.count, $0) < ($1.utf8.count, $1) }
+        return members.compactMap { self.machine.futureManifold($0, without: []) }.filter(\.isInterchangeable).map(
+            \.name
+        )
+        .sorted { ($0.utf8.count, $0) < ($1.utf8.count, $1) }
     }
 
     /// The manifolds under `name` if that is a prefix, and otherwise `name` itself.

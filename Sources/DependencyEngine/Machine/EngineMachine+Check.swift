@@ -42,7 +42,7 @@ extension EngineMachine {
             guard let existing = self.futureManifold(name, without: leaving) ?? sameName else { continue }
             let isOfPlugin: Bool =
                 manifold.origin != existing.origin
-                && [manifold, existing].contains { $0.origin != nil && !$0.isFromFile }
+                && [manifold, existing].contains { $0.origin != nil && !$0.isDefinedBySettings }
             throw .duplicate(name: name, site: manifold.site, existing: existing.site, isOfPlugin: isOfPlugin)
         }
         return indices

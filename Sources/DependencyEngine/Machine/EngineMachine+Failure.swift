@@ -65,7 +65,7 @@ extension EngineMachine {
         self.nodes[id].failures.lastAt = self.now
         self.nodes[id].failures.lastError = message
         let failures = self.nodes[id].failures.inARow
-        if self.nodes[id].isManualJob {
+        if self.nodes[id].needsRequestForEachRun {
             self.parkReasons[id] = "failed, and runs again only on request: \(message)"
             self.nodes[id].hasOwnPark = true
             self.setHold(id, .parkedOnRequest)
@@ -91,14 +91,13 @@ extension EngineMachine {
         self.report(.failed, id, error: message, retryIn: delay)
     }
 
-    /// Whether a ready worker has not run for long enough to be trusted. A program needs a second, because it can be
-    /// ready as soon as it starts. After failures, any worker must also outlast the runs that have ended in them.
+    /// Whether a ready worker has not run for long enough to be trusted. After failures, it must outlast the runs that
+    /// have ended in them by a second.
     func isOnTrial(_ id: ManifoldID, now: Duration) -> Bool {
         let failures = self.nodes[id].failures
-        guard let since = self.nodes[id].readySince, !self.nodes[id].isJob,
-            self.nodes[id].manifold?.beginsOnTrial == true || failures.inARow > 0
-        else { return false }
-        return now - since < .seconds(1) + failures.longestShortRun
+        let time: Duration = max(self.nodes[id].manifold?.trialTime ?? .zero, failures.inARow > 0 ? .seconds(1) : .zero)
+        guard let since = self.nodes[id].readySince, !self.nodes[id].isJob, time > .zero else { return false }
+        return now - since < time + failures.longestShortRun
     }
 
     /// Whether a worker has been ready for so long that earlier failures no longer count. See

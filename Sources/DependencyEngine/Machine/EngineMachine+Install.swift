@@ -58,15 +58,15 @@ extension EngineMachine {
     /// that dependency only through `Resource.after`, which is required only at the start.
     private mutating func repeatJobs(needing changed: [ManifoldID], or new: [SharedManifold]) {
         guard self.state == .running, self.instanceCount > 0 else { return }
-        // A further copy of a program changes nothing for its dependents.
-        let groups = Set(new.filter { !$0.isCopy }.flatMap(\.groups).compactMap { self.groupIDs[$0.group] })
+        // A further interchangeable member changes nothing for its dependents.
+        let groups = Set(new.filter { !$0.isInterchangeable }.flatMap(\.groups).compactMap { self.groupIDs[$0.group] })
         let changed = changed.filter {
-            self.nodes[$0].manifold?.isCopy != true || self.futureManifold($0, without: []) != nil
+            self.nodes[$0].manifold?.isInterchangeable != true || self.futureManifold($0, without: []) != nil
         }
         let roots = changed + new.compactMap { self.ids[$0.name] } + groups.flatMap { self.groups[$0].dependents }
         let users = self.allUsers(of: roots) { !$0.isAfter }
         for part in Self.connectedParts(of: users) {
-            let jobs = part.filter { self.nodes[$0].isJob && !self.nodes[$0].isManualJob }
+            let jobs = part.filter { self.nodes[$0].isJob && !self.nodes[$0].needsRequestForEachRun }
             for id in jobs { self.requestStop(id, .inputRedeclared) }
             let outdated = part.filter { self.nodes[$0].isStopping }
             self.repeatedJobs.delay(jobs, untilEndOf: outdated)
@@ -100,7 +100,7 @@ extension EngineMachine {
         self.remove(id)
         guard let replacement else { return }
         self.add(replacement, isReplacement: true)
-        // The jobs that need a program run again after its last copy was replaced.
+        // The jobs that need interchangeable members run again after the last one was replaced.
         if self.postponed.remove(id) != nil,
             !self.postponed.contains(where: { self.nodes[$0].name.parentPrefix == replacement.name.parentPrefix })
         {
@@ -132,7 +132,7 @@ extension EngineMachine {
         if let reason = manifold.parkReason {
             self.parkReasons[id] = reason
             self.park(id)
-        } else if manifold.startsOnRequest, !isReplacement || manifold.isManualJob {
+        } else if manifold.startsOnRequest, !isReplacement || !manifold.isRepeatable {
             self.waitForRequest(id)
         }
         if self.scopes.parkedPrefix(above: manifold.name) != nil { self.keepParked(id) }

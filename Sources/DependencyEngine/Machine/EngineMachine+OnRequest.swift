@@ -11,12 +11,12 @@ extension EngineMachine {
         self.park(id)
     }
 
-    /// The manual jobs that are requested but have not begun, among these manifolds and those that they wait for.
+    /// The jobs that need a request that are requested but have not begun, among these manifolds and those that they wait for.
     func pendingJobs(among ids: [ManifoldID]) -> [ManifoldID] {
         var (found, work): (Set<ManifoldID>, [ManifoldID]) = ([], ids)
         while let id = work.popLast() {
             let node: MachineNode = self.nodes[id]
-            guard node.isManualJob, node.hold != .parkedOnRequest, !node.isRunning || node.isStandby,
+            guard node.needsRequestForEachRun, node.hold != .parkedOnRequest, !node.isRunning || node.isStandby,
                 found.insert(id).inserted
             else { continue }
             work += node.inputs.filter(self.isMissing).map(\.provider)
@@ -27,7 +27,7 @@ extension EngineMachine {
     /// Resumes a manifold at an operator's request. Also resumes the manifolds that it requires, directly or
     /// indirectly, if they start only on request.
     mutating func resumeWithInputs(_ id: ManifoldID) {
-        if self.nodes[id].isManualJob, self.nodes[id].isFinishedJob { self.bounce(id) }
+        if self.nodes[id].needsRequestForEachRun, self.nodes[id].isFinishedJob { self.bounce(id) }
         var work = [id]
         while let next = work.popLast() {
             self.resume(next)

@@ -66,12 +66,12 @@ extension EngineMachine {
             }
             let isCompatible: Bool = old.map { manifold.value.isCompatible(with: $0.value) } ?? false
             let isSame: Bool = isCompatible && manifold.settings == old?.settings
-            if let id, !isSame, manifold.isCopy, old?.isCopy == true, self.nodes[id].isReady {
+            if let id, !isSame, manifold.isInterchangeable, old?.isInterchangeable == true, self.nodes[id].isReady {
                 self.postponed.insert(id)
                 self.nodes[id].isBeingRemoved = true
                 self.redeclare(id, as: manifold)
             } else if let id, let old, isCompatible {
-                if !isSame, !manifold.isManualJob { outdated.append(id) }
+                if !isSame, manifold.isRepeatable { outdated.append(id) }
                 self.redeclare(id, as: isSame && keepsClosures ? manifold.withClosures(of: old) : manifold)
             } else {
                 installed.append(manifold)
@@ -129,7 +129,7 @@ extension Manifold {
         let hasSameInputs = self.sortedEdges.elementsEqual(other.sortedEdges) {
             ($0.name, $0.kind, $0.isGroup) == ($1.name, $1.kind, $1.isGroup)
         }
-        guard hasSameInputs, self.isFromFile && other.isFromFile || self.site == other.site,
+        guard hasSameInputs, self.isDefinedBySettings && other.isDefinedBySettings || self.site == other.site,
             self.outputType == other.outputType, self.form == other.form,
             self.groups.map(\.group) == other.groups.map(\.group)
         else { return false }

@@ -48,7 +48,7 @@ extension EngineMachine {
         self.leaderChecks.holders[id] = nil
         for job in tenure.jobs.sorted() {
             self.requestStop(job, self.state == .running ? .inputStopped(id) : .shutdown)
-            if self.nodes[job].isManualJob { self.waitForRequest(job) }
+            if self.nodes[job].needsRequestForEachRun { self.waitForRequest(job) }
         }
         if !tenure.manifolds.isEmpty || !tenure.prefixes.isEmpty { self.endedTenures.append(tenure) }
     }

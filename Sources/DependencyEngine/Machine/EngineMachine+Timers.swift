@@ -99,7 +99,7 @@ extension EngineMachine {
     }
 
     mutating func failNotReady(_ id: ManifoldID, waitingFor: String?) {
-        let remedy = self.nodes[id].manifold?.isFromFile == true ? #"; if it needs longer, raise "start-timeout""# : ""
+        let remedy = self.nodes[id].manifold?.adviceIfSlow.map { "; \($0)" } ?? ""
         let message = self.notReadyText(id, waitingFor: waitingFor) + remedy
         self.failRunning(id, MachineFailure(kind: .failed, message: message), .readyTooSlow)
     }

@@ -8,7 +8,7 @@ package enum EngineMessage: Sendable {
     case timer(Duration)
     case shutdown(ShutdownKind)
     case request(OperatorRequest, [ManifoldID])
-    /// Takes back the requests for manual jobs that have not begun.
+    /// Takes back the requests for jobs that need a request that have not begun.
     case withdraw([ManifoldID])
     case bouncePrefix(String)
     case parkPrefix(String)

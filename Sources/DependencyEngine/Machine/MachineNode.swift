@@ -268,7 +268,7 @@ extension MachineNode {
     var isRunning: Bool { if case .running = self.state { true } else { false } }
 
     var isStopping: Bool { if case .stopping = self.state { true } else { false } }
-    var isManualJob: Bool { self.manifold?.isManualJob == true }
+    var needsRequestForEachRun: Bool { self.manifold?.isRepeatable == false }
     var isJob: Bool { self.manifold?.isJob == true }
     var isUnrequested: Bool { self.manifold?.startsOnRequest == true && self.hold == .parkedOnRequest }
     var isLeadership: Bool { self.manifold?.form == .permit }

@@ -101,14 +101,20 @@ public struct Manifold: Sendable {
     /// Whether the manifold stays parked after its installation. It starts only when an operator resumes it, or resumes
     /// a manifold that requires it.
     package var startsOnRequest = false
-    /// Whether this is a job that runs once for each request, and is not repeated after a failure or a reload.
-    package var isManualJob = false
-    /// Whether the manifold was declared in a file such as `holdfast.yaml`, and not in Swift. If so, a reload does not
-    /// restart the worker when only the declaration's location (`site`) has changed. Any real change shows up in
-    /// `settings`, which contains the whole declaration.
-    package var isFromFile = false
-    /// Whether a ready worker is trusted only after a second. An external program can be ready as soon as it starts.
-    package var beginsOnTrial = false
+    /// Whether the engine may run this job again by itself, after a failure or a reload or in a new tenure. Otherwise
+    /// each run needs a request.
+    package var isRepeatable = true
+    /// Whether the manifold is one of several equal members of a group, which is named after their prefix. A reload
+    /// leaves a ready one running, so that the caller can replace them in turn.
+    package var isInterchangeable = false
+    /// Whether `settings` determine everything that the closures do, so that `site` says nothing about a change.
+    package var isDefinedBySettings = false
+    /// Whether the worker and its probe only wait for work outside this process, which ends by its own rules.
+    package var isExternal = false
+    /// How long a worker must have been ready before it is trusted.
+    package var trialTime: Duration = .zero
+    /// What a user can do if the worker is not ready in time.
+    package var adviceIfSlow: String?
     /// The reason to install the manifold as parked, such as a quarantine. Nil if the manifold may start.
     package var parkReason: String?
 
@@ -258,9 +264,6 @@ extension Manifold {
         if let interval = self.interval { policy.maximumDelay = min(max(interval, .seconds(1)), policy.maximumDelay) }
         return policy
     }
-
-    /// Whether this is one of several copies of a program. They form a group, whose name is their prefix.
-    var isCopy: Bool { self.isFromFile && !self.groups.isEmpty }
 
     /// Describes the first option that could not work with this declaration, and the remedy. Nil if there is none.
     var optionProblem: String? {

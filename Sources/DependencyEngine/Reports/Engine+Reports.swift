@@ -43,7 +43,7 @@ extension EngineRunner {
     package var unrequestedWorkers: Set<String> {
         Set(
             self.machine.nodes.filter {
-                $0.manifold?.startsOnRequest == true && ($0.hold == .parkedOnRequest || $0.isManualJob)
+                $0.manifold?.startsOnRequest == true && ($0.hold == .parkedOnRequest || $0.needsRequestForEachRun)
             }.map(\.name)
         )
     }

@@ -60,10 +60,10 @@ package struct WorkerSummary: Sendable {
     package let name: String
     package let state: ManifoldState
     package let hasInstance: Bool
-    /// Whether the manifold is installed, and was not declared in a file.
-    package let isDeclaredInCode: Bool
+    /// Whether the manifold is installed, and is not `Manifold.isExternal`.
+    package let runsInProcess: Bool
     package let isJob: Bool
-    package let isManualJob: Bool
+    package let needsRequestForEachRun: Bool
     /// Whether the worker is a job that has done its work, even if it is stopping now.
     package var hasDoneJob: Bool
     /// Whether the worker waits for a permit.
@@ -81,7 +81,7 @@ package struct WorkerSummary: Sendable {
     /// Why the worker is stopping, or why it has stopped if this summary belongs to such an event.
     package var stopReason: StopReason?
 
-    package var isRunningFromFile: Bool { self.hasInstance && !self.isDeclaredInCode && !self.hasDoneJob }
+    package var isRunningExternally: Bool { self.hasInstance && !self.runsInProcess && !self.hasDoneJob }
     package var isFinishedJob: Bool { self.isJob && self.state == .ready }
 }
 
@@ -94,9 +94,9 @@ extension EngineMachine {
             name: node.name,
             state: self.manifoldState(id),
             hasInstance: node.hasInstance,
-            isDeclaredInCode: node.manifold?.isFromFile == false,
+            runsInProcess: node.manifold?.isExternal == false,
             isJob: node.isJob,
-            isManualJob: node.isManualJob,
+            needsRequestForEachRun: node.needsRequestForEachRun,
             hasDoneJob: node.isJob && node.readySince != nil,
             isStandby: node.isStandby,
             isActiveElsewhere: node.isOff,

@@ -27,7 +27,7 @@ extension WorkerHandle: Covered {
 
     var isSwiftCode: Bool {
         let worker = self.started?.worker
-        if self.manifold.isFromFile || worker is any GuardedWorker || worker is any StandbyWorker { return false }
+        if self.manifold.isExternal || worker is any GuardedWorker || worker is any StandbyWorker { return false }
         // The loans of this worker answer for themselves.
         return self.tasks.state.withLock {
             $0.ownCoverage == nil && $0.endingWorkCount == 0 && $0.activityCount > $0.loanCount
@@ -52,7 +52,7 @@ final class HolderProbe: Covered {
     var responsibleWorker: String? { self.holder.log.manifold }
 
     var isSwiftCode: Bool {
-        !self.holder.manifold.isFromFile && self.holder.tasks.state.withLock { $0.endingWorkCount == 0 }
+        !self.holder.manifold.isExternal && self.holder.tasks.state.withLock { $0.endingWorkCount == 0 }
     }
 
     func permitWasLost() { self.holder.cancelProbe() }

@@ -82,7 +82,7 @@ extension EngineRunner {
         let blocked =
             self.survivors.map(\.worker) + installed.filter { $0.abandoned > 0 && !$0.hasInstance }.map(\.name)
         // One working copy of a program is enough, so that a rolling restart keeps the agent in its load balancer.
-        let spare = Set(installed.compactMap(\.memberOf?.first)).map(self.copies).filter { copies in
+        let spare = Set(installed.compactMap(\.memberOf?.first)).map(self.interchangeableMembers).filter { copies in
             copies.contains { ready.contains($0) && !justStarted.contains($0) }
         }.flatMap(\.self)
         justStarted.subtract(spare)
@@ -142,7 +142,7 @@ extension EngineRunner {
     ///
     /// - Throws: `EngineError.Code.unknownManifold` if no worker has this name.
     func health(of name: String) throws(EngineError) -> (isServing: Bool, text: String, states: String) {
-        let copies = self.copies(of: name)
+        let copies = self.interchangeableMembers(of: name)
         if let copy = copies.first(where: self.isSteady) ?? copies.first { return try self.health(of: copy) }
         guard let worker = self.summary(of: name) else { throw .unknownManifold(name) }
         guard worker.state == .ready, !worker.failsProbe else {

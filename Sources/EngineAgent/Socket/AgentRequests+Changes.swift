@@ -186,12 +186,12 @@ extension EngineRunner {
     func reports(of names: [String]) -> [ManifoldReport] { names.compactMap(self.report(of:)) }
 
     fileprivate func manualJobs(among names: [String]) -> [String] {
-        names.filter { self.summary(of: $0)?.isManualJob == true }
+        names.filter { self.summary(of: $0)?.needsRequestForEachRun == true }
     }
 
     /// The copies of a program. The steady ones come last, so that no restart begins with the only one that serves.
     func copiesToChange(of name: String) -> [ManifoldReport] {
-        let copies = self.reports(of: self.copies(of: name))
+        let copies = self.reports(of: self.interchangeableMembers(of: name))
         let steady: Set<String> = Set(copies.map(\.name).filter(self.isSteady))
         return copies.filter { !steady.contains($0.name) } + copies.filter { steady.contains($0.name) }
     }

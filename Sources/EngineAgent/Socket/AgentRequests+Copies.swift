@@ -71,7 +71,7 @@ extension AgentRequests {
         wereParked: Set<String> = [],
         notify: Notify
     ) async throws -> ChangeOutcome {
-        let quarter: Int = max(1, await self.runner.copies(of: program).count / 4)
+        let quarter: Int = max(1, await self.runner.interchangeableMembers(of: program).count / 4)
         var (rest, batch, earlier): (ArraySlice<String>, [String], [String]) = (copies[...], replaced, [])
         // The number of reloads when a copy was last tried alone. A further one can bring an untried release.
         var triedAfter: Int? = replaced.isEmpty ? nil : self.reloadCount.withLock { $0 }

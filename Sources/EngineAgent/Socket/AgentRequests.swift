@@ -145,7 +145,7 @@ struct AgentRequests: Sendable {
         guard waits else { return ChangeOutcome(succeeded: true, text: "the \(agent) is stopping") }
         async let _: Void = {
             try await EngineClock.real.sleep(for: Self.patience)
-            let names = await self.control.engine.runner.runningWorkers.filter(\.isRunningFromFile).map(\.name)
+            let names = await self.control.engine.runner.runningWorkers.filter(\.isRunningExternally).map(\.name)
             if !names.isEmpty { notify("waiting for \(names.joined(separator: ", ")) to stop") }
         }()
         let problem = await self.end.watched.changes().first { $0 != nil }?.flatMap { $0 }

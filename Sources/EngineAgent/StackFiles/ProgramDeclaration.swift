@@ -287,7 +287,8 @@ package struct ProgramDeclaration: AgentSettings {
         manifold.form = self.job ? .job : .worker
         manifold.hasProbe = !self.probe.isEmpty
         if manifold.hasProbe { manifold.probeInterval = self.probeInterval }
-        manifold.isManualJob = self.manual && self.job && !self.endsStack
+        manifold.isRepeatable = !self.manual || !self.job || self.endsStack
+        manifold.adviceIfSlow = #"if it needs longer, raise "start-timeout""#
         guard self.watchdogLimit > .zero else { return manifold }
         guard manifold.hasProbe else { return manifold.liveness(.heartbeat(within: self.watchdogLimit)) }
         let interval = min(self.probeInterval, self.watchdogLimit)

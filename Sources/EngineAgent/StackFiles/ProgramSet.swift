@@ -93,7 +93,8 @@ package struct ProgramSet {
             endStack: onExit
         )
         if entry.copy != nil { manifold = manifold.joining(ResourceGroup<Void>(entry.name)) }
-        (manifold.site, manifold.isFromFile) = (entry.site(), true)
+        manifold.isInterchangeable = entry.copy != nil
+        (manifold.site, manifold.isDefinedBySettings, manifold.isExternal) = (entry.site(), true, true)
         return manifold
     }
 

@@ -7,7 +7,7 @@ import Testing
     /// Starts the chain `db`, `pool`, `migration` and `web`. `db` holds a lease, and `migration` is a job.
     private func chain(holderIsJob: Bool = false, isManual: Bool = false) throws -> MachineRig {
         var migration = declare("migration", needs: ["pool"], readiness: .signalled, isJob: true)
-        migration.isManualJob = isManual
+        migration.isRepeatable = !isManual
         var rig = try MachineRig([
             declare("db", readiness: .signalled, isJob: holderIsJob), declare("pool", needs: ["db"]), migration,
             declare("web", needs: ["migration"]),

@@ -5,7 +5,10 @@ import Testing
 /// Tests manifolds that require any one member of a group, as the dependents of a program with copies do.
 @Suite struct MachineCopyTests {
     private func copy(_ number: Int) -> Manifold {
-        declare("web/\(number)", joins: ["web"], policy: .exact()).with(\.isFromFile, true)
+        declare("web/\(number)", joins: ["web"], policy: .exact()).with(\.isInterchangeable, true).with(
+            \.isDefinedBySettings,
+            true
+        )
     }
 
     private func user(_ name: String, _ kind: InputKind = .required, isJob: Bool = false) -> Manifold {
