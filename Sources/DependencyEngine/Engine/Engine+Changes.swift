@@ -170,7 +170,7 @@ extension EngineRunner {
         }
         let plan = try self.machine.plan(reloading: graph)
         if !caller.tenures.isEmpty,
-            let new = plan.manifolds.first(where: { !self.machine.reloadedNames.contains($0.name) })
+            let new = plan.manifolds.first(where: { !self.machine.replacements.reloadedNames.contains($0.name) })
         {
             throw .reloadRefused("\(new.name) would outlive the caller's tenure")
         }
@@ -183,7 +183,7 @@ extension EngineRunner {
     /// settings return at its call.
     package func checkOfInstalledSettings() -> @Sendable () -> Bool {
         let settings: [DeclaredSetting] = self.machine.nodes.indices
-            .filter { !self.machine.reloadedNames.contains(self.machine.nodes[$0].name) }
+            .filter { !self.machine.replacements.reloadedNames.contains(self.machine.nodes[$0].name) }
             .flatMap { self.machine.futureManifold($0, without: [])?.settings ?? [] }
         return { settings.allSatisfy { $0.source == nil || $0.latest == $0 } }
     }

@@ -137,7 +137,7 @@ extension EngineRunner {
                 lender: worker,
                 output: $0,
                 coverages: worker.coverages + [own].compactMap(\.self),
-                installTenures: node.installTenures + (own == nil ? [] : [node.ownTenure ?? Tenure.ended])
+                installTenures: node.permit.installTenures + (own == nil ? [] : [node.permit.ownTenure ?? Tenure.ended])
             )
         }
         guard let offer, let loan = Loan(offer) else {

@@ -83,11 +83,11 @@ extension EngineRunner {
                 engine: self.workerLog
             ),
             engine: self,
-            coverages: self.coverages(of: self.machine.nodes[id].tenures)
+            coverages: self.coverages(of: self.machine.nodes[id].permit.tenures)
         )
         self.slots[id].handle = handle
         if !handle.coverages.isEmpty {
-            handle.tasks.state.withLock { $0.installTenures = self.machine.nodes[id].installTenures }
+            handle.tasks.state.withLock { $0.installTenures = self.machine.nodes[id].permit.installTenures }
         }
         handle.setInputs(self.inputValues(for: id))
         self.unlaunched.append(handle)

@@ -214,7 +214,7 @@ extension EngineRunner {
         }
         let now = self.clock.elapsed
         let actions = self.machine.handle(message, now: now)
-        if !self.machine.addedIDs.isEmpty { self.addSlots() }
+        if !self.machine.nameIndex.added.isEmpty { self.addSlots() }
         self.perform(actions)
     }
 
@@ -278,7 +278,7 @@ extension EngineRunner {
     func finish() {
         // Abandoned workers may block all of Swift's threads, so that the program could never end. Force the exit in
         // that case, except in a test, whose process must continue.
-        let hasAbandoned = self.machine.nodes.contains { $0.abandonedCount > 0 }
+        let hasAbandoned = self.machine.nodes.contains { $0.abandoned.count > 0 }
         if hasAbandoned && self.testWaitLimit == nil {
             self.endProcessIfBlocked(self.fatalErrors.first)
         }

@@ -48,7 +48,7 @@ extension EngineMachine {
             scopes: self.nameResolver().scopes(from: manifold.prefix),
             edges: manifold.edges.filter { $0.skippedScopes == 0 },
             prefixes: manifold.prefixes,
-            tenures: self.nodes[id].installTenures
+            tenures: self.nodes[id].permit.installTenures
         )
     }
 

@@ -33,7 +33,7 @@ extension EngineMachine {
 
     /// Records that a covered worker has done some work, which the checks could miss between two failures.
     mutating func noteWork(of id: ManifoldID) {
-        for holder in self.nodes[id].tenures.compactMap({ self.tenures[$0]?.holder }) {
+        for holder in self.nodes[id].permit.tenures.compactMap({ self.tenures[$0]?.holder }) {
             self.leaderChecks.holders[holder]?.idleSince = nil
         }
     }
@@ -75,7 +75,7 @@ extension EngineMachine {
 
     /// - Parameter end: when to campaign again if the trouble of the workers cannot be seen after the tenure.
     private mutating func stepDown(_ id: ManifoldID, _ reason: String, _ survey: WorkSurvey, until end: Duration) {
-        self.nodes[id].hasSteppedDown = true
+        self.nodes[id].permit.hasSteppedDown = true
         self.workerRequestsBounce(id, "steps down, because \(reason)")
         if survey.endsWithTenure, end > self.now { self.setHold(id, .backingOff(until: end, isFixed: true)) }
     }
@@ -91,12 +91,12 @@ extension EngineMachine {
     /// Called when a leadership could start. Returns whether it may, and reports each change of the answer.
     mutating func decideCampaign(of id: ManifoldID) -> Bool {
         guard let survey = self.abstention(of: id) else {
-            if exchange(&self.nodes[id].isAbstaining, with: false) { self.report(.recovered, id) }
+            if exchange(&self.nodes[id].permit.isAbstaining, with: false) { self.report(.recovered, id) }
             return true
         }
         if case .waiting(let until) = survey.trouble, until > self.now { self.leaderChecks.check(at: until) }
         self.actions.append(.obstacle(id))
-        guard !exchange(&self.nodes[id].isAbstaining, with: true) else { return false }
+        guard !exchange(&self.nodes[id].permit.isAbstaining, with: true) else { return false }
         self.report(.degraded, id, reason: self.text(ofAbstention: survey))
         self.startDelayedDependents(id)
         return false

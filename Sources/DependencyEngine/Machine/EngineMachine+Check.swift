@@ -21,7 +21,7 @@ extension EngineMachine {
     func futureManifold(_ id: ManifoldID, without leaving: Set<ManifoldID>) -> SharedManifold? {
         // Most changes remove nothing. Checking `isEmpty` first avoids the hashing in `contains`.
         if !leaving.isEmpty && leaving.contains(id) { return nil }
-        return self.nodes[id].isBeingRemoved ? self.pendingReplacements[id] : self.nodes[id].manifold
+        return self.nodes[id].isBeingRemoved ? self.replacements.pending[id] : self.nodes[id].manifold
     }
 
     func futureManifold(_ name: String, without leaving: Set<ManifoldID>) -> SharedManifold? {
@@ -62,7 +62,7 @@ extension EngineMachine {
                     try Self.check(edge, of: manifold, against: provider)
                 }
             }
-            for other in self.pendingReplacements.users(of: manifold.name, without: leaving) {
+            for other in self.replacements.pending.users(of: manifold.name, without: leaving) {
                 try Self.checkInputs(of: other, against: manifold)
             }
             guard let id = self.ids[manifold.name] else { continue }
@@ -140,7 +140,7 @@ extension EngineMachine {
         let user = group?.dependents.first(where: stays) ?? group?.members.first(where: stays)
         let manifold =
             user.flatMap { self.nodes[$0].manifold }
-            ?? self.pendingReplacements.anyUser(ofGroup: name, without: leaving)
+            ?? self.replacements.pending.anyUser(ofGroup: name, without: leaving)
         return manifold.flatMap { ($0.neededGroups + $0.groups).first { $0.group == name } }
     }
 

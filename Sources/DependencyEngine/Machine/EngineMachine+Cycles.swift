@@ -58,10 +58,10 @@ extension EngineMachine {
         if let id = self.ids[manifold.name], self.nodes[id].dependents.contains(where: { stays($0.manifold) }) {
             return true
         }
-        return !self.pendingReplacements.users(of: manifold.name, without: leaving).isEmpty
+        return !self.replacements.pending.users(of: manifold.name, without: leaving).isEmpty
             || manifold.groups.contains { edge in
                 self.groupIDs[edge.group].map { self.groups[$0].dependents.contains(where: stays) } == true
-                    || self.pendingReplacements.anyUser(ofGroup: edge.group, without: leaving) != nil
+                    || self.replacements.pending.anyUser(ofGroup: edge.group, without: leaving) != nil
             }
     }
 
@@ -69,7 +69,7 @@ extension EngineMachine {
     private func members(of group: String, without leaving: Set<ManifoldID>) -> [String] {
         let members = self.groupIDs[group].map { self.groups[$0].members } ?? []
         return members.filter { self.stays($0, without: leaving) }.map { self.nodes[$0].name }
-            + self.pendingReplacements.members(of: group, without: leaving).map(\.name)
+            + self.replacements.pending.members(of: group, without: leaving).map(\.name)
     }
 
     /// Whether there is a cycle among the first `count` numbers and those that they need, directly or indirectly.

@@ -12,7 +12,7 @@ extension EngineMachine {
     /// - Parameter readySince: When the worker became ready, or nil if it never was.
     mutating func handleExit(_ id: ManifoldID, _ failure: MachineFailure, readySince: Duration?) {
         self.nodes[id].endReason = failure.message
-        self.nodes[id].restartsWithPermit = false
+        self.nodes[id].permit.causedStop = false
         let message = failure.message
         if failure.isError, readySince != nil { self.stopFailed(id, message) }
         switch failure.kind {

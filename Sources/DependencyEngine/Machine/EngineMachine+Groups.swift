@@ -60,7 +60,7 @@ extension EngineMachine {
     private mutating func releaseIfUnused(_ group: Int) {
         guard self.groups[group].members.isEmpty, self.groups[group].dependents.isEmpty else { return }
         self.groupIDs[self.groups[group].name] = nil
-        self.checkedNames["group \(self.groups[group].name)"] = nil
+        self.missingNames.checked["group \(self.groups[group].name)"] = nil
         self.groups[group] = MachineGroup(name: "")
         self.freeGroups.append(group)
     }

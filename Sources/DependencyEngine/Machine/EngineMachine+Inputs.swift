@@ -24,7 +24,7 @@ extension EngineMachine {
         if let moved = self.nodes[id].inputs.replaceWithLast(at: index) {
             self.changeDependents(of: moved) { $0[moved.position].input = index }
         }
-        self.removedIDs.append(input.provider)
+        self.nameIndex.removed.append(input.provider)
     }
 
     private mutating func changeDependents<Result>(

@@ -12,8 +12,8 @@ extension EngineMachine {
     ) -> [ManifoldID] {
         for id in leaving {
             self.nodes[id].isBeingRemoved = true
-            self.pendingReplacements[id] = nil
-            self.postponed.remove(id)
+            self.replacements.pending[id] = nil
+            self.replacements.postponed.remove(id)
         }
         let new = manifolds.filter { !self.keepAsReplacement($0) }
         // Find the manifolds whose start is delayed because they wait for one of the `leaving` manifolds. This method
@@ -23,11 +23,11 @@ extension EngineMachine {
         // Stop the old manifolds first, so that no new one starts with their output.
         for id in leaving {
             self.endSettling(id)
-            self.requestStop(id, self.pendingReplacements[id] == nil ? .uninstalled : .replaced)
+            self.requestStop(id, self.replacements.pending[id] == nil ? .uninstalled : .replaced)
         }
         for id in outdated { self.requestStop(id, .settingsChanged) }
         self.repeatJobs(needing: leaving + outdated, or: manifolds)
-        let stopped = self.newStops
+        let stopped = self.stopping.new
         self.orderStops()
         // Remove the manifolds that do not run. The others are removed when their workers have ended.
         for id in leaving where !self.nodes[id].hasInstance { self.removeOrReplace(id) }
@@ -39,18 +39,18 @@ extension EngineMachine {
         }
         let added = new.map { self.add($0) }
         for id in leaving + added { self.startIfPossible(id) }
-        for id in settling where self.nodes[id].settleTimer != nil { self.continueSettling(id) }
+        for id in settling where self.nodes[id].settling.timer != nil { self.continueSettling(id) }
         self.orderStops()
         return stopped
     }
 
-    /// If an old manifold with the same name is being removed, stores the new declaration in `pendingReplacements`. It
+    /// If an old manifold with the same name is being removed, stores the new declaration in `replacements.pending`. It
     /// is installed when the worker of the old manifold has ended, or immediately if the old manifold does not run.
     ///
     /// - Returns: Whether the declaration was stored. If not, the caller must install it.
     private mutating func keepAsReplacement(_ manifold: SharedManifold) -> Bool {
         guard let id = self.ids[manifold.name], self.nodes[id].isBeingRemoved else { return false }
-        self.pendingReplacements[id] = manifold
+        self.replacements.pending[id] = manifold
         return true
     }
 
@@ -95,14 +95,16 @@ extension EngineMachine {
     mutating func removeOrReplace(_ id: ManifoldID) {
         let wasParked = self.nodes[id].hasOwnPark
         let parkReason = self.parkReasons[id]
-        let replacement = self.pendingReplacements[id].take()
+        let replacement = self.replacements.pending[id].take()
         if replacement?.form != .periodic { self.forgetSchedule(of: id) }
         self.remove(id)
         guard let replacement else { return }
         self.add(replacement, isReplacement: true)
         // The jobs that need interchangeable members run again after the last one was replaced.
-        if self.postponed.remove(id) != nil,
-            !self.postponed.contains(where: { self.nodes[$0].name.parentPrefix == replacement.name.parentPrefix })
+        if self.replacements.postponed.remove(id) != nil,
+            !self.replacements.postponed.contains(where: {
+                self.nodes[$0].name.parentPrefix == replacement.name.parentPrefix
+            })
         {
             self.repeatJobs(needing: [id], or: [])
         }
@@ -124,7 +126,7 @@ extension EngineMachine {
         self.nodes[id].manifold = manifold
         if manifold.form == .permit { self.leaderChecks.leaderships.insert(id) }
         // A new declaration is a repair, unless each tenure installs it again.
-        if self.nodes[id].restartsWithPermit, manifold.tenures.isEmpty { self.repair(id) }
+        if self.nodes[id].permit.causedStop, manifold.tenures.isEmpty { self.repair(id) }
         if let prefix = manifold.name.parentPrefix { self.scopes.change(prefix) { $0.members.insert(id) } }
         self.joinGroups(id, manifold, isReplacement: isReplacement)
         self.checkForMissingNames(of: id)
@@ -146,7 +148,7 @@ extension EngineMachine {
         if let prefix = self.nodes[id].name.parentPrefix { self.scopes.change(prefix) { $0.members.remove(id) } }
         self.parkReasons[id] = nil
         self.leaderChecks.leaderships.remove(id)
-        self.removedIDs.append(id)
+        self.nameIndex.removed.append(id)
         self.actions.append(.obstacle(id))
         for index in self.nodes[id].inputs.indices.reversed() { self.removeInput(index, of: id) }
         self.report(.uninstalled, id)
@@ -155,17 +157,17 @@ extension EngineMachine {
         bare.dependents = old.dependents
         bare.deferredDependents = old.deferredDependents
         bare.userCount = old.userCount
-        bare.restartsWithPermit = old.restartsWithPermit
-        (bare.loanCount, bare.loanTimer, bare.areLoansCancelled) = (old.loanCount, old.loanTimer, old.areLoansCancelled)
+        bare.permit.causedStop = old.permit.causedStop
+        bare.loans = old.loans
         // Keep the generation, the counter that identifies each worker of this name. If it began at 0 again, a late
         // message from an old worker could be mistaken for a message from a new worker.
         bare.generation = old.generation
-        (bare.abandonedCount, bare.waitsForAbandoned) = (old.abandonedCount, old.waitsForAbandoned)
+        bare.abandoned = old.abandoned
         // Keep the reason why the worker ended. Its dependents may still be stopping, and their events name this reason
         // as the cause.
         bare.endReason = old.endReason
         bare.stopError = old.stopError
-        if let error = old.stopError { self.failedRemovals[old.name] = error }
+        if let error = old.stopError { self.replacements.failedRemovals[old.name] = error }
         self.changeNode(id) { $0 = bare }
     }
 }

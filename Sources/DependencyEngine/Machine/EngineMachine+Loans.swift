@@ -25,10 +25,10 @@ extension EngineMachine {
     /// that new requests cannot delay it without end.
     func canLend(_ id: ManifoldID, to borrower: Borrower) -> Bool {
         if self.nodes[id].isReady { return true }
-        guard self.nodes[id].isPublished, !self.nodes[id].areLoansCancelled else { return false }
+        guard self.nodes[id].isPublished, !self.nodes[id].loans.areCancelled else { return false }
         // A server can call the engine of another worker, on a thread of its own. The engine cannot recognize the
         // server then. So all workers get the value while its stop waits for any worker that can borrow.
-        return self.delaysStops(borrower) || !borrower.workers.isEmpty && self.stopGroups.waitsForBorrowers(id)
+        return self.delaysStops(borrower) || !borrower.workers.isEmpty && self.stopping.groups.waitsForBorrowers(id)
     }
 
     /// Returns the manifold because of which a caller must not wait for the value of `id`, or nil if it may wait. That
@@ -57,26 +57,26 @@ extension EngineMachine {
         var seen = Set(work)
         while let id = work.popLast() {
             if borrower.lenders.contains(id) { return true }
-            if borrower.lenders.contains(where: self.stopGroups.awaitedLenders(of: id).contains) { return true }
+            if borrower.lenders.contains(where: self.stopping.groups.awaitedLenders(of: id).contains) { return true }
             if self.nodes[id].isStopping, borrower.workers.contains(id) { return true }
-            let earlier = self.nodes[id].isStopRequested ? [] : self.stopOrders.awaitedUsers(of: id)
+            let earlier = self.nodes[id].isStopRequested ? [] : self.stopping.orders.awaitedUsers(of: id)
             work += (self.receivers(of: id) + earlier).filter { seen.insert($0).inserted }
         }
         return false
     }
 
     mutating func beginLoan(of id: ManifoldID) {
-        self.nodes[id].loanCount += 1
+        self.nodes[id].loans.count += 1
         self.loanCount += 1
-        if self.stopGroups.loanBegan(of: id) { self.limitLoans(of: id) }
+        if self.stopping.groups.loanBegan(of: id) { self.limitLoans(of: id) }
     }
 
     mutating func endLoans(of id: ManifoldID, count: Int = 1) {
-        self.nodes[id].loanCount -= count
+        self.nodes[id].loans.count -= count
         self.loanCount -= count
-        guard self.nodes[id].loanCount == 0, !self.nodes[id].isRunning else { return }
-        self.nodes[id].loanTimer = nil
-        for member in self.stopGroups.loansEnded(of: id) { self.askToStopInTurn(member) }
+        guard self.nodes[id].loans.count == 0, !self.nodes[id].isRunning else { return }
+        self.nodes[id].loans.limit = self.nodes[id].loans.areCancelled ? .cancelled(nil) : nil
+        for member in self.stopping.groups.loansEnded(of: id) { self.askToStopInTurn(member) }
         self.continueWithoutUsers(id)
     }
 
@@ -84,19 +84,21 @@ extension EngineMachine {
     /// If so, their time limit begins.
     mutating func waitForLoans(_ id: ManifoldID, includingGroup: Bool) -> Bool {
         self.limitLoans(of: id)
-        let lenders = includingGroup ? self.stopGroups.awaitedLenders(of: id) : []
-        guard !lenders.isEmpty else { return self.nodes[id].loanCount > 0 }
-        if self.stopGroups.waitForLoans(id) { for lender in lenders.sorted() { self.limitLoans(of: lender) } }
+        let lenders = includingGroup ? self.stopping.groups.awaitedLenders(of: id) : []
+        guard !lenders.isEmpty else { return self.nodes[id].loans.count > 0 }
+        if self.stopping.groups.waitForLoans(id) { for lender in lenders.sorted() { self.limitLoans(of: lender) } }
         return true
     }
 
     private mutating func limitLoans(of id: ManifoldID) {
-        guard self.nodes[id].loanCount > 0, self.nodes[id].loanTimer == nil else { return }
-        self.nodes[id].loanTimer = self.timers.insert(id, at: self.now + self.nodes[id].stopDeadlines.graceful)
+        guard self.nodes[id].loans.count > 0, self.nodes[id].loans.limit == nil else { return }
+        self.nodes[id].loans.limit = .cancelsAt(
+            self.timers.insert(id, at: self.now + self.nodes[id].stopDeadlines.graceful)
+        )
     }
 
     mutating func loanTimeEnded(_ id: ManifoldID) {
-        guard !self.nodes[id].areLoansCancelled else { return self.abandonLoans(of: id) }
+        guard !self.nodes[id].loans.areCancelled else { return self.abandonLoans(of: id) }
         let problem = "a call of withValue still used its value after \(self.nodes[id].stopDeadlines.graceful)"
         self.report(.warning, id, reason: "cancels its loans", error: problem)
         self.nodes[id].stopError = problem
@@ -105,18 +107,19 @@ extension EngineMachine {
     }
 
     mutating func cancelLoans(of id: ManifoldID) {
-        guard self.nodes[id].loanCount > 0, !self.nodes[id].areLoansCancelled else { return }
-        self.nodes[id].areLoansCancelled = true
-        self.nodes[id].loanTimer = self.timers.insert(id, at: self.now + self.nodes[id].stopDeadlines.cancelled)
+        guard self.nodes[id].loans.count > 0, !self.nodes[id].loans.areCancelled else { return }
+        self.nodes[id].loans.limit = .cancelled(
+            self.timers.insert(id, at: self.now + self.nodes[id].stopDeadlines.cancelled)
+        )
         self.actions.append(.cancelLoans(id))
     }
 
     /// Stops waiting for the loans that have not ended after their cancellation. They count as abandoned workers.
     mutating func abandonLoans(of id: ManifoldID) {
-        let count = self.nodes[id].loanCount
+        let count = self.nodes[id].loans.count
         guard count > 0 else { return }
         let problem = "a call of withValue did not end in time and may still run"
-        self.nodes[id].abandonedCount += count
+        self.nodes[id].abandoned.count += count
         self.nodes[id].stopError = problem
         self.report(.warning, id, reason: "abandons its loans", error: problem)
         self.actions.append(.abandonLoans(id))

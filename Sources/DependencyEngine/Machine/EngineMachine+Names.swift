@@ -1,9 +1,34 @@
+/// Which indices of `EngineMachine.nodes` are in use.
+struct NameIndex: Sendable {
+    /// The indices of all names, ordered by name, for reports. Empty if names were added or released since the last
+    /// call of `sortNames()`.
+    var sorted: [ManifoldID] = []
+    /// The indices in `nodes` that new names can use.
+    var free: [ManifoldID] = []
+    /// The names that were added since the last call of `takeAddedIDs()`.
+    var added: [ManifoldID] = []
+    /// The nodes that may no longer be installed or needed. `releaseUnusedNames()` checks them, and frees those that
+    /// are unused.
+    var removed: [ManifoldID] = []
+}
+
+/// The progress of the warnings about names that are needed, but not installed.
+struct MissingNames: Sendable {
+    /// When the engine must call `warnAboutMissingNames()`. Nil if no name is missing.
+    var checkAt: Duration?
+    /// The manifolds whose inputs `warnAboutMissingNames()` must check.
+    var unchecked: [ManifoldID] = []
+    /// The missing names that `warnAboutMissingNames()` has already checked. The value is true if it has reported a
+    /// warning.
+    var checked: [String: Bool] = [:]
+}
+
 extension EngineMachine {
     /// Returns the index of the node with this name. Adds a node if there is none.
     mutating func identify(_ name: String) -> ManifoldID {
         if let id = self.ids[name] { return id }
         let id: ManifoldID
-        if let free = self.freeIDs.popLast() {
+        if let free = self.nameIndex.free.popLast() {
             id = free
             self.nodes[id] = MachineNode(name: name)
         } else {
@@ -11,8 +36,8 @@ extension EngineMachine {
             self.nodes.append(MachineNode(name: name))
         }
         self.ids[name] = id
-        self.addedIDs.append(id)
-        self.idsByName = []
+        self.nameIndex.added.append(id)
+        self.nameIndex.sorted = []
         return id
     }
 
@@ -32,8 +57,8 @@ extension EngineMachine {
     /// Returns the ids of the names that were added since the last call, whether they are installed or only needed as
     /// an input. The engine must create a `Slot` for each.
     mutating func takeAddedIDs() -> [ManifoldID] {
-        defer { self.addedIDs = [] }
-        return self.addedIDs
+        defer { self.nameIndex.added = [] }
+        return self.nameIndex.added
     }
 
     /// Releases the nodes of names that are no longer installed or needed, so that other names can use them.
@@ -43,24 +68,24 @@ extension EngineMachine {
     mutating func releaseUnusedNames() {
         // Release nothing after a fatal error. `fatalErrors` refers to nodes by their index, so these nodes must keep
         // their names until the engine is destroyed.
-        guard !self.removedIDs.isEmpty, self.fatalErrors.isEmpty else { return }
-        for id in self.removedIDs where self.isUnused(id) {
+        guard !self.nameIndex.removed.isEmpty, self.fatalErrors.isEmpty else { return }
+        for id in self.nameIndex.removed where self.isUnused(id) {
             self.ids[self.nodes[id].name] = nil
-            self.checkedNames[self.nodes[id].name] = nil
+            self.missingNames.checked[self.nodes[id].name] = nil
             self.nodes[id] = MachineNode(name: "")
-            self.freeIDs.append(id)
-            self.idsByName = []
+            self.nameIndex.free.append(id)
+            self.nameIndex.sorted = []
             self.history.forget(id)
         }
-        self.removedIDs = []
+        self.nameIndex.removed = []
     }
 
     private func isUnused(_ id: ManifoldID) -> Bool {
         self.ids[self.nodes[id].name] == id
-            && self.nodes[id].manifold == nil && self.pendingReplacements[id] == nil
+            && self.nodes[id].manifold == nil && self.replacements.pending[id] == nil
             && self.nodes[id].dependents.isEmpty && self.nodes[id].deferredDependents.isEmpty
-            && self.nodes[id].userCount == 0 && self.nodes[id].abandonedCount == 0 && !self.repeatedJobs.isDelayed(id)
-            && self.nodes[id].loanCount == 0
+            && self.nodes[id].userCount == 0 && self.nodes[id].abandoned.count == 0 && !self.repeatedJobs.isDelayed(id)
+            && self.nodes[id].loans.count == 0
     }
 }
 
@@ -81,8 +106,8 @@ extension EngineMachine {
             self.nodes[id].inputs.contains { self.nodes[$0.provider].manifold == nil }
             || self.nodes[id].manifold?.edges.contains(where: \.isGroup) == true
         guard isMissing else { return }
-        self.uncheckedIDs.append(id)
-        if self.missingNamesCheckAt == nil { self.missingNamesCheckAt = self.now + Self.installTime }
+        self.missingNames.unchecked.append(id)
+        if self.missingNames.checkAt == nil { self.missingNames.checkAt = self.now + Self.installTime }
     }
 
     /// Reports one warning for each name that a manifold needs but that is not installed, with the most similar name
@@ -92,14 +117,14 @@ extension EngineMachine {
     /// warning only if a similar name is installed.
     mutating func warnAboutMissingNames() {
         var searchCount = 0
-        while searchCount < Self.checksAtOnce, let id = self.uncheckedIDs.popLast() {
+        while searchCount < Self.checksAtOnce, let id = self.missingNames.unchecked.popLast() {
             for input in self.nodes[id].inputs where self.mustCheckName(input.provider) {
                 self.warnAboutMissingName(input.provider)
                 searchCount += 1
             }
             for edge in self.nodes[id].manifold?.edges ?? [] where edge.isGroup { self.warnIfEmpty(edge, of: id) }
         }
-        self.missingNamesCheckAt = self.uncheckedIDs.isEmpty ? nil : self.now + .seconds(1)
+        self.missingNames.checkAt = self.missingNames.unchecked.isEmpty ? nil : self.now + .seconds(1)
     }
 
     /// Whether `id` must be passed to `warnAboutMissingName`.
@@ -109,7 +134,7 @@ extension EngineMachine {
     /// checked again as soon as a manifold has it as a required input.
     private func mustCheckName(_ id: ManifoldID) -> Bool {
         guard self.nodes[id].manifold == nil, self.nodes[id].isNeeded else { return false }
-        guard let hasWarned = self.checkedNames[self.nodes[id].name] else { return true }
+        guard let hasWarned = self.missingNames.checked[self.nodes[id].name] else { return true }
         return !hasWarned && self.requiringDependent(of: id) != nil
     }
 
@@ -122,7 +147,7 @@ extension EngineMachine {
         let requiring = self.requiringDependent(of: id)
         let user = requiring ?? self.nodes[id].dependents.first ?? self.nodes[id].deferredDependents.first
         let similar = self.similarName(to: name, except: user.map { self.nodes[$0.manifold].name })
-        self.checkedNames[name] = requiring != nil || similar != nil
+        self.missingNames.checked[name] = requiring != nil || similar != nil
         guard let user, requiring != nil || similar != nil else { return }
         self.warn(user.manifold, "needs \(name), which is not installed", similar)
     }
@@ -130,7 +155,7 @@ extension EngineMachine {
     private mutating func warnIfEmpty(_ edge: InputEdge, of user: ManifoldID) {
         let name = edge.name
         guard let group = self.groupIDs[name], self.groups[group].members.isEmpty,
-            self.checkedNames.updateValue(true, forKey: "group \(name)") == nil
+            self.missingNames.checked.updateValue(true, forKey: "group \(name)") == nil
         else { return }
         let outer = self.nodes[user].manifold?.prefix?.enclosingPrefixes.map { "\($0)/\(edge.declaredName)" } ?? []
         let hidden = (outer + [edge.declaredName]).first { other in

@@ -35,7 +35,7 @@ extension EngineMachine {
     mutating func endFirstStartsIfDone() {
         guard let first = self.firstStarts else { return }
         let isStarting = first.members.contains { id in
-            guard self.nodes[id].isRunning else { return self.nodes[id].settleTimer != nil }
+            guard self.nodes[id].isRunning else { return self.nodes[id].settling.timer != nil }
             return !self.nodes[id].isReady && !self.nodes[id].isOff && !self.nodes[id].isStandby
         }
         guard !isStarting || first.endsAt <= self.now || self.state != .running else { return }
@@ -46,15 +46,15 @@ extension EngineMachine {
     /// In a shutdown, stops the outermost workers and their inputs as soon as nothing else runs.
     mutating func stopLastIfAlone() {
         let last = self.shutdown.last
-        guard !last.isEmpty, !self.shutdown.isDraining, !self.shutdown.isStoppingLast,
+        guard !last.isEmpty, self.shutdown.phase == .stopping,
             self.instanceCount == last.count(where: { self.nodes[$0].hasInstance }),
-            self.loanCount == last.reduce(0, { $0 + self.nodes[$1].loanCount })
+            self.loanCount == last.reduce(0, { $0 + self.nodes[$1].loans.count })
         else { return }
         self.stopLast()
     }
 
     mutating func stopLast() {
-        self.shutdown.isStoppingLast = true
+        self.shutdown.phase = .stoppingLast
         for id in self.shutdown.last.sorted() { self.requestStop(id, .shutdown) }
     }
 }

@@ -26,7 +26,7 @@ extension EngineMachine {
     }
 
     func plan(reloading graph: Graph) throws(EngineError) -> GraphPlan {
-        let previous = self.reloadedNames.compactMap { self.ids[$0] }
+        let previous = self.replacements.reloadedNames.compactMap { self.ids[$0] }
         let prefixes = self.scopes.all.filter { $0.value.declaration?.owner == .reloadedGraph }.keys
         let removal = GraphPlan(previous: Set(previous), previousPrefixes: Set(prefixes), isReload: true)
         return try self.plan(graph, owner: .reloadedGraph, replacing: removal)

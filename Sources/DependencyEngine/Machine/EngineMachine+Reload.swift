@@ -1,3 +1,15 @@
+/// What the latest changes of the graph have left to do, or to report.
+struct Replacements: Sendable {
+    /// The installed manifolds that the latest reload has declared. The next reload replaces only these manifolds.
+    var reloadedNames: Set<String> = []
+    var pending = PendingReplacements()
+    /// The interchangeable members that were ready when a reload changed them. Each gets its pending replacement when it next stops, so
+    /// that the caller can restart them in turn.
+    var postponed: Set<ManifoldID> = []
+    /// Why workers that the latest change of the graph has removed did not stop cleanly, by their names.
+    var failedRemovals: [String: String] = [:]
+}
+
 /// What a reload or an update has done. Each list is sorted.
 public struct GraphChanges: Sendable {
     /// The workers that are new.
@@ -9,7 +21,7 @@ public struct GraphChanges: Sendable {
     /// The nested prefixes whose new declarations are not valid, each with its error. The update has left their workers
     /// unchanged, and has logged a warning for each.
     public var rejected: [String: EngineError] = [:]
-    /// The workers that keep running with an older declaration; see `EngineMachine.postponed`.
+    /// The workers that keep running with an older declaration; see `Replacements.postponed`.
     package var postponed: [String] = []
 }
 
@@ -21,7 +33,7 @@ extension EngineMachine {
     mutating func apply(_ plan: GraphPlan, now: Duration) -> GraphChanges {
         self.now = max(self.now, now)
         self.releaseUnusedNames()
-        self.failedRemovals = [:]
+        self.replacements.failedRemovals = [:]
         let changes = self.carryOut(plan)
         self.removeInstallsOfEndedTenures()
         return changes
@@ -33,10 +45,10 @@ extension EngineMachine {
         self.scopes.removeDeclarations(plan.previousPrefixes.subtracting(plan.scopes.keys))
         for prefix in plan.parkedPrefixes { self.scopes.change(prefix) { $0.isParked = true } }
         guard plan.isReload else {
-            for id in plan.previous { self.reloadedNames.remove(self.nodes[id].name) }
+            for id in plan.previous { self.replacements.reloadedNames.remove(self.nodes[id].name) }
             return self.replace(plan.previous, with: plan.manifolds, keepsClosures: true)
         }
-        self.reloadedNames = Set(plan.manifolds.map(\.name))
+        self.replacements.reloadedNames = Set(plan.manifolds.map(\.name))
         var (previous, manifolds) = (plan.previous, plan.manifolds)
         // A reload also updates the settings of the manifolds that were installed at run time.
         for id in self.nodes.indices {
@@ -67,7 +79,7 @@ extension EngineMachine {
             let isCompatible: Bool = old.map { manifold.value.isCompatible(with: $0.value) } ?? false
             let isSame: Bool = isCompatible && manifold.settings == old?.settings
             if let id, !isSame, manifold.isInterchangeable, old?.isInterchangeable == true, self.nodes[id].isReady {
-                self.postponed.insert(id)
+                self.replacements.postponed.insert(id)
                 self.nodes[id].isBeingRemoved = true
                 self.redeclare(id, as: manifold)
             } else if let id, let old, isCompatible {
@@ -79,10 +91,10 @@ extension EngineMachine {
             }
         }
         // A changed job that needs such copies runs once, after the last one was replaced.
-        let later: [ManifoldID: [ManifoldID]] = self.allUsers(of: Array(self.postponed)) { !$0.isAfter }
+        let later: [ManifoldID: [ManifoldID]] = self.allUsers(of: Array(self.replacements.postponed)) { !$0.isAfter }
         outdated.removeAll { later[$0] != nil && self.nodes[$0].isFinishedJob }
         for case (let id, true) in switched { self.waitForRequest(id) }
-        let parked = self.newStops
+        let parked = self.stopping.new
         let stopped = self.change(removing: leaving.sorted() + replaced, installing: installed, restarting: outdated)
         let changed = (outdated + replaced).filter { self.nodes[$0].hold != .parkedOnRequest }
         let restarted = Set(changed + stopped.dropFirst(parked.count)).subtracting(leaving)
@@ -93,7 +105,8 @@ extension EngineMachine {
         changes.added.sort()
         changes.removed = leaving.map { self.nodes[$0].name }.sorted()
         changes.restarted = restarted.map { self.nodes[$0].name }.sorted()
-        changes.postponed = self.postponed.filter { self.nodes[$0].isRunning }.map { self.nodes[$0].name }.sorted()
+        changes.postponed = self.replacements.postponed.filter { self.nodes[$0].isRunning }.map { self.nodes[$0].name }
+            .sorted()
         return changes
     }
 
@@ -111,7 +124,7 @@ extension EngineMachine {
     /// new declaration must have the same inputs and groups as the old one.
     private mutating func redeclare(_ id: ManifoldID, as manifold: SharedManifold) {
         if self.nodes[id].isBeingRemoved {
-            self.pendingReplacements[id] = manifold
+            self.replacements.pending[id] = manifold
         } else {
             self.nodes[id].manifold = manifold
         }

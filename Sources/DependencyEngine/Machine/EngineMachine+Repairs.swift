@@ -7,7 +7,7 @@ extension EngineMachine {
     /// Records whether a ready worker stops only because it loses or gets a lease.
     mutating func noteCause(ofStop id: ManifoldID, _ reason: StopReason) {
         guard self.nodes[id].isReady else { return }
-        self.nodes[id].restartsWithPermit =
+        self.nodes[id].permit.causedStop =
             switch reason {
             case .inputStopped(let input): self.nodes[input].followsPermit
             case .optionalInputsChanged:
@@ -22,8 +22,9 @@ extension EngineMachine {
     /// Whether `provider` has restarted only because of a lease under which `id` has run before. The loss of the lease
     /// is still news for a manifold that can run without it.
     func returnsPermit(_ provider: ManifoldID, to id: ManifoldID) -> Bool {
-        guard self.nodes[provider].followsPermit, !self.nodes[id].tenures.isEmpty else { return false }
-        return self.nodes[provider].isLeadership || !self.nodes[provider].tenures.isEmpty || !self.hasRequiredInputs(id)
+        guard self.nodes[provider].followsPermit, !self.nodes[id].permit.tenures.isEmpty else { return false }
+        return self.nodes[provider].isLeadership || !self.nodes[provider].permit.tenures.isEmpty
+            || !self.hasRequiredInputs(id)
     }
 
     /// Allows a manifold to start again, unless an operator has parked it or its delay is fixed.
@@ -41,7 +42,7 @@ extension EngineMachine {
             // This manifold cannot become ready before the lease returns, and the campaign waits for its dependents. So
             // pass the repair on now.
             guard !self.nodes[next].isReady, !self.nodes[next].isLeadership,
-                exchange(&self.nodes[next].restartsWithPermit, with: false)
+                exchange(&self.nodes[next].permit.causedStop, with: false)
             else { continue }
             work += self.nodes[next].dependents.filter { self.nodes[$0.manifold].inputs[$0.input].kind == .required }
                 .map(\.manifold)
@@ -56,7 +57,7 @@ extension EngineMachine {
         self.repair(id)
         // A leadership can be waiting for the delay of a worker that has ended with its tenure.
         for leadership in self.leaderChecks.leaderships.sorted()
-        where self.nodes[leadership].hasSteppedDown && self.nodes[leadership].retryAt != nil {
+        where self.nodes[leadership].permit.hasSteppedDown && self.nodes[leadership].retryAt != nil {
             if self.allUsers(of: [leadership], isFollowed: { _ in true })[id] != nil { self.setHold(leadership, nil) }
         }
     }

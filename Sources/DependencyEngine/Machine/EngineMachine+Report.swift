@@ -1,9 +1,9 @@
 import HoldfastUtilities
 
 extension EngineMachine {
-    /// Updates `idsByName`, the order of the manifolds in reports.
+    /// Updates `nameIndex.sorted`, the order of the manifolds in reports.
     mutating func sortNames() {
-        if self.idsByName.isEmpty { self.idsByName = self.sortedByName() }
+        if self.nameIndex.sorted.isEmpty { self.nameIndex.sorted = self.sortedByName() }
     }
 
     private func sortedByName() -> [ManifoldID] {
@@ -11,7 +11,7 @@ extension EngineMachine {
     }
 
     package func makeReport(now: Duration) -> EngineReport {
-        let order = self.idsByName.isEmpty ? self.sortedByName() : self.idsByName
+        let order = self.nameIndex.sorted.isEmpty ? self.sortedByName() : self.nameIndex.sorted
         var reports: [ManifoldReport] = []
         reports.reserveCapacity(order.count)
         for id in order where self.isReported(id) { reports.append(self.makeReport(of: id, now: now)) }
@@ -19,7 +19,7 @@ extension EngineMachine {
     }
 
     func isReported(_ id: ManifoldID) -> Bool {
-        self.nodes[id].manifold != nil || self.nodes[id].isNeeded || self.nodes[id].abandonedCount > 0
+        self.nodes[id].manifold != nil || self.nodes[id].isNeeded || self.nodes[id].abandoned.count > 0
     }
 
     func makeReport(of id: ManifoldID, now: Duration) -> ManifoldReport {
@@ -48,10 +48,10 @@ extension EngineMachine {
             retryInMilliseconds: self.retryIn(id, now: now),
             readyForMilliseconds: self.nodes[id].isReady
                 ? self.nodes[id].readySince.map { Int(max(now - $0, .zero).wholeMilliseconds) } : nil,
-            abandoned: self.nodes[id].abandonedCount,
+            abandoned: self.nodes[id].abandoned.count,
             declaredAt: manifold?.site,
             origin: manifold.map { $0.value.origin ?? "built in" },
-            isStandby: self.nodes[id].isOff && self.nodes[id].abandonedCount == 0 ? true : nil,
+            isStandby: self.nodes[id].isOff && self.nodes[id].abandoned.count == 0 ? true : nil,
             prefix: manifold?.value.prefix,
             degraded: self.degradation(of: id)
         )
@@ -117,7 +117,7 @@ extension EngineMachine {
     /// Explains why a manifold is not ready, and mentions its abandoned workers. Nil if there is nothing to report.
     func reason(_ id: ManifoldID, now: Duration) -> String? {
         let reason = self.survivor(of: id) ?? self.reasonForState(id, now: now)
-        let count = self.nodes[id].abandonedCount
+        let count = self.nodes[id].abandoned.count
         guard count > 0 else { return reason }
         return "\(reason ?? "running"); "
             + (count == 1 ? "an abandoned worker still runs" : "\(count) abandoned workers still run")
@@ -128,7 +128,7 @@ extension EngineMachine {
         // Most manifolds are ready, so check this first to save time.
         if self.nodes[id].isReady {
             return self.degradation(of: id).map { self.failsProbe(id) ? $0 : "degraded: \($0)" }
-                ?? (self.postponed.contains(id) ? "it gets its new declaration at its next restart" : nil)
+                ?? (self.replacements.postponed.contains(id) ? "it gets its new declaration at its next restart" : nil)
         }
         if let what = self.nodes[id].offReason {
             return "is a standby and waits for \(what)" + self.earlierFailures(id)
@@ -185,13 +185,13 @@ extension EngineMachine {
             return "waits for " + missing.map { self.nodes[$0.provider].name }.abbreviated()
         }
         if let abstention = self.degradation(of: id) { return abstention }
-        if self.nodes[id].waitsForAbandoned { return "waits for its previous \(self.wording.nouns.worker) to end" }
-        if self.nodes[id].userCount > 0 || self.nodes[id].loanCount > 0 { return self.waitingForUsersText(id) }
+        if self.nodes[id].abandoned.delaysStart { return "waits for its previous \(self.wording.nouns.worker) to end" }
+        if self.nodes[id].userCount > 0 || self.nodes[id].loans.count > 0 { return self.waitingForUsersText(id) }
         if self.waitsForFirstStarts(id) { return "waits a few seconds for the start of the outermost workers" }
         if !self.hasRequiredInputs(id) {
             return "waits for the \(self.wording.nouns.worker)s of the old declarations to end"
         }
-        guard self.nodes[id].waitsForMembers else { return "waits for its optional inputs to settle" }
+        guard self.nodes[id].settling.waitsForMembers else { return "waits for its optional inputs to settle" }
         let members = self.nodes[id].inputs.filter { self.isAwaitedMember($0, of: id) }.map {
             self.nodes[$0.provider].name
         }
@@ -200,9 +200,9 @@ extension EngineMachine {
 
     private func waitingForUsersText(_ id: ManifoldID) -> String {
         let users = self.receivers(of: id)
-        let awaited = users.isEmpty ? self.stopOrders.awaitedUsers(of: id).sorted() : users
-        let lenders = awaited.isEmpty ? self.stopGroups.awaitedLenders(of: id).union([id]) : [id]
-        let count = lenders.reduce(0) { $0 + self.nodes[$1].loanCount }
+        let awaited = users.isEmpty ? self.stopping.orders.awaitedUsers(of: id).sorted() : users
+        let lenders = awaited.isEmpty ? self.stopping.groups.awaitedLenders(of: id).union([id]) : [id]
+        let count = lenders.reduce(0) { $0 + self.nodes[$1].loans.count }
         let borrowers = count == 0 ? [] : [count == 1 ? "a request" : "\(count) requests"]
         return "waits for " + (borrowers + awaited.map { self.nodes[$0].name }).abbreviated() + " to end"
     }

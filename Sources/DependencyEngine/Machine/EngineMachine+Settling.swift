@@ -30,21 +30,21 @@ extension EngineMachine {
     /// Begins the settle window. At its end, the manifold reacts to all changes of optional inputs at once. The settle
     /// window has a fixed length, so further changes do not extend it.
     mutating func beginSettling(_ id: ManifoldID) {
-        guard self.nodes[id].settleTimer == nil else { return }
+        guard self.nodes[id].settling.timer == nil else { return }
         let timer = self.timers.insert(id, at: self.now + self.configuration.settleWindow)
-        self.changeNode(id) { $0.settleTimer = timer }
+        self.changeNode(id) { $0.settling.wait = .window(timer) }
     }
 
     mutating func endSettling(_ id: ManifoldID) {
-        guard self.nodes[id].settleTimer != nil else { return }
-        self.changeNode(id) { ($0.settleTimer, $0.waitsForMembers, $0.isRestartPostponed) = (nil, false, false) }
+        guard self.nodes[id].settling.timer != nil else { return }
+        self.changeNode(id) { $0.settling.wait = nil }
     }
 
     /// Prepares the restart of a running worker for an optional input that has become ready.
     mutating func optionalInputBecameReady(_ input: MachineNode.Input, of id: ManifoldID) {
         // New members of a group usually arrive together, so they get a settle window of their own.
-        if self.nodes[id].isRestartPostponed, input.group != nil { self.endSettling(id) }
-        if self.nodes[id].waitsForMembers || self.nodes[id].isRestartPostponed {
+        if self.nodes[id].settling.isPostponed, input.group != nil { self.endSettling(id) }
+        if self.nodes[id].settling.waitsForMembers || self.nodes[id].settling.isPostponed {
             self.continueSettling(id)
         } else {
             self.beginSettling(id)
@@ -60,11 +60,10 @@ extension EngineMachine {
         // Restart a worker only while the engine runs. During a shutdown, the worker could not start again.
         guard !isRunning || self.state == .running else { return self.endSettling(id) }
         if isRunning, self.nodes[id].isFinishedJob || !self.hasChangedInputs(id) { return self.keepRunning(id) }
-        self.nodes[id].isRestartPostponed = false
-        if !self.nodes[id].waitsForMembers, self.nodes[id].inputs.contains(where: { self.isAwaitedMember($0, of: id) })
+        if !self.nodes[id].settling.waitsForMembers,
+            self.nodes[id].inputs.contains(where: { self.isAwaitedMember($0, of: id) })
         {
-            self.nodes[id].waitsForMembers = true
-            self.nodes[id].settleTimer = self.timers.insert(id, at: self.now + Self.longestWaitForMembers)
+            self.nodes[id].settling.wait = .members(self.timers.insert(id, at: self.now + Self.longestWaitForMembers))
             return
         }
         self.endSettling(id)
@@ -87,7 +86,8 @@ extension EngineMachine {
     private func isAboutToRestart(_ input: MachineNode.Input) -> Bool {
         guard input.kind == .optional, input.group == nil, !input.isInUse else { return false }
         let provider = input.provider
-        return self.nodes[provider].isRunning && self.nodes[provider].settleTimer != nil || self.isRestarting(provider)
+        return self.nodes[provider].isRunning && self.nodes[provider].settling.timer != nil
+            || self.isRestarting(provider)
     }
 
     /// Ends the settle window of a worker that need not restart now. If it must restart later, postpones that decision.
@@ -97,21 +97,21 @@ extension EngineMachine {
         if isPostponed { return self.postponeRestart(of: id, until: self.now + Self.longestWaitForMembers) }
         // The dependents have expected a restart of this worker. Use timers, because a chain can be too long for a
         // recursion.
-        for dependent in self.nodes[id].dependents where self.nodes[dependent.manifold].isRestartPostponed {
+        for dependent in self.nodes[id].dependents where self.nodes[dependent.manifold].settling.isPostponed {
             self.postponeRestart(of: dependent.manifold, until: self.now)
         }
     }
 
     private mutating func postponeRestart(of id: ManifoldID, until nextCheck: Duration) {
         let timer = self.timers.insert(id, at: nextCheck)
-        self.changeNode(id) { ($0.settleTimer, $0.isRestartPostponed) = (timer, true) }
+        self.changeNode(id) { $0.settling.wait = .postponed(timer) }
     }
 
     /// Starts or restarts a manifold that has waited for optional inputs, unless one of them is still expected.
     mutating func continueSettling(_ id: ManifoldID) {
         guard self.nodes[id].isRunning else { return self.startIfPossible(id) }
-        if self.nodes[id].isRestartPostponed { return self.settleWindowEnded(id) }
-        guard self.nodes[id].waitsForMembers else { return }
+        if self.nodes[id].settling.isPostponed { return self.settleWindowEnded(id) }
+        guard self.nodes[id].settling.waitsForMembers else { return }
         if let index = self.findInput(of: id, where: { $0.isAwaitedMember($1, of: id) }) {
             self.nodes[id].delayingInput = index
         } else {
@@ -128,8 +128,9 @@ extension EngineMachine {
     /// The manifolds that need `id`, and have delayed their start or restart.
     func settlingDependents(of id: ManifoldID) -> [ManifoldID] {
         self.nodes[id].dependents.map(\.manifold).filter {
-            self.nodes[$0].settleTimer != nil
-                && (!self.nodes[$0].hasInstance || self.nodes[$0].waitsForMembers || self.nodes[$0].isRestartPostponed)
+            self.nodes[$0].settling.timer != nil
+                && (!self.nodes[$0].hasInstance || self.nodes[$0].settling.waitsForMembers
+                    || self.nodes[$0].settling.isPostponed)
         }
     }
 }

@@ -1,8 +1,13 @@
 /// The progress of a shutdown. In the first phase, all workers are asked to finish their current work. In the second
 /// phase, all workers stop. Each worker stops before the workers whose output it uses.
 struct ShutdownProgress: Sendable {
-    /// Whether the shutdown is in its first phase.
-    var isDraining = false
+    enum Phase: Sendable {
+        case notBegun, draining, stopping
+        /// The manifolds in `last` stop too.
+        case stoppingLast
+    }
+
+    var phase: Phase = .notBegun
     /// The manifolds that must end before the other workers are asked to finish their current work; see
     /// `Manifold.stopsFirst`.
     var stoppingFirst: Set<ManifoldID> = []
@@ -14,7 +19,6 @@ struct ShutdownProgress: Sendable {
     var drainEndsAt: Duration?
     /// The manifolds that stop after all others; see `Manifold.outermost()`.
     var last: Set<ManifoldID> = []
-    var isStoppingLast = false
     /// Whether workers are cancelled as soon as they are asked to stop.
     var isForced = false
     /// When a forced shutdown stops waiting for the remaining workers.
@@ -37,12 +41,12 @@ extension EngineMachine {
         case .stopped: return
         case .idle, .running:
             self.state = .stopping
-            self.shutdown.isDraining = true
+            self.shutdown.phase = .draining
             self.shutdown.last = self.outermostWithInputs
             if let limit = self.configuration.shutdownDeadline {
                 self.shutdown.steps = ShutdownSteps(limit: min(limit, .longestDelay / 2), now: self.now)
             }
-            self.missingNamesCheckAt = nil
+            self.missingNames.checkAt = nil
             self.reportEngineState(reason)
             if kind == .graceful { self.beginGracefulShutdown() } else { self.forceShutdown() }
         case .stopping:
@@ -79,7 +83,8 @@ extension EngineMachine {
 
     /// Called when the worker of `id` has ended. If the shutdown was waiting for this worker, it can now continue.
     mutating func stopWaitingForEnd(of id: ManifoldID) {
-        if self.shutdown.isDraining, self.shutdown.stoppingFirst.remove(id) != nil, self.shutdown.stoppingFirst.isEmpty
+        if self.shutdown.phase == .draining, self.shutdown.stoppingFirst.remove(id) != nil,
+            self.shutdown.stoppingFirst.isEmpty
         {
             self.drainAll()
         }
@@ -111,12 +116,12 @@ extension EngineMachine {
     }
 
     mutating func stopAll() {
-        guard self.shutdown.isDraining else { return }
-        self.shutdown.isDraining = false
+        guard self.shutdown.phase == .draining else { return }
+        self.shutdown.phase = .stopping
         self.shutdown.drainEndsAt = nil
         for id in self.nodes.indices where !self.nodes[id].hasInstance { self.endSettling(id) }
         // Order the earlier stops again, so that they belong to the same `StopGroups` group as all others.
-        self.newStops += self.nodes.indices.filter { self.nodes[$0].isStopping }
+        self.stopping.new += self.nodes.indices.filter { self.nodes[$0].isStopping }
         for id in self.nodes.indices where !self.shutdown.last.contains(id) { self.requestStop(id, .shutdown) }
     }
 
@@ -180,10 +185,11 @@ extension EngineMachine {
     }
 
     mutating func finishIfDone() {
-        guard self.state == .stopping, !self.shutdown.isDraining, self.instanceCount == 0, self.loanCount == 0 else {
+        guard self.state == .stopping, self.shutdown.phase != .draining, self.instanceCount == 0, self.loanCount == 0
+        else {
             return
         }
-        for node in self.nodes where node.abandonedCount > 0 {
+        for node in self.nodes where node.abandoned.count > 0 {
             self.failedStops[node.name] = "it was abandoned and may still run"
         }
         self.state = .stopped

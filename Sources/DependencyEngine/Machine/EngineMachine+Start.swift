@@ -9,7 +9,7 @@ extension EngineMachine {
     /// - Parameter hasSettled: Whether the manifold has already waited for the settle window.
     mutating func startIfPossible(_ id: ManifoldID, hasSettled: Bool = false) {
         guard self.state == .running, self.nodes[id].mayStart, !self.waitsForFirstStarts(id) else { return }
-        let isSettling = self.nodes[id].settleTimer != nil
+        let isSettling = self.nodes[id].settling.timer != nil
         if isSettling, self.mustFinishSettleWindow(id) { return }
         if let index = self.delayingInput(of: id, includingExpected: isSettling) {
             self.nodes[id].delayingInput = index
@@ -49,21 +49,21 @@ extension EngineMachine {
     /// Whether `input` is an optional input that is likely to be ready soon. If so, the manifold `id` should delay its
     /// start, because it would have to restart as soon as the input is ready.
     private func isExpected(_ input: MachineNode.Input, by id: ManifoldID) -> Bool {
-        if self.nodes[id].waitsForMembers { return self.isAwaitedMember(input, of: id) }
+        if self.nodes[id].settling.waitsForMembers { return self.isAwaitedMember(input, of: id) }
         return input.kind == .optional && !input.isMissed && self.nodes[input.provider].isExpected
     }
 
     /// Whether the manifold must wait for the whole settle window before it restarts. This is the case after a member
     /// of a group that it needs has stopped, because more members may stop soon.
     private func mustFinishSettleWindow(_ id: ManifoldID) -> Bool {
-        self.nodes[id].hasLostMember && !self.nodes[id].waitsForMembers
+        self.nodes[id].settling.hasLostMember && !self.nodes[id].settling.waitsForMembers
     }
 
     private mutating func start(_ id: ManifoldID) {
         self.endSettling(id)
-        self.nodes[id].hasLostMember = false
+        self.nodes[id].settling.hasLostMember = false
         self.nodes[id].hasNewInput = false
-        (self.nodes[id].hasHeldPermit, self.nodes[id].hasSteppedDown) = (false, false)
+        (self.nodes[id].permit.holding, self.nodes[id].permit.hasSteppedDown) = (.never, false)
         self.forgetAwaitedInputs(of: id)
         self.nodes[id].generation += 1
         self.nodes[id].changeBegan = self.now
@@ -78,9 +78,11 @@ extension EngineMachine {
             self.nodes[id].inputs[index].isMissed = input.group != nil && !input.isInUse
         }
         self.nodes[id].canBorrow = self.canBorrow(id)
-        self.nodes[id].areLoansCancelled = false
-        (self.nodes[id].tenures, self.nodes[id].installTenures) = self.inheritedTenures(of: id)
-        if self.nodes[id].isJob { for tenure in self.nodes[id].tenures { self.tenures[tenure]?.jobs.insert(id) } }
+        self.nodes[id].loans.limit = nil
+        (self.nodes[id].permit.tenures, self.nodes[id].permit.installTenures) = self.inheritedTenures(of: id)
+        if self.nodes[id].isJob {
+            for tenure in self.nodes[id].permit.tenures { self.tenures[tenure]?.jobs.insert(id) }
+        }
         self.setStateTimer(id, after: self.startDeadline(id))
         self.report(.starting, id)
         self.actions.append(.start(id, generation: self.nodes[id].generation))

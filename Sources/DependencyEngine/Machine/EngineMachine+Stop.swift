@@ -1,3 +1,19 @@
+/// The stops that are in progress.
+struct Stopping: Sendable {
+    /// The stops that were decided since the last call of `orderStops()`.
+    var new: [ManifoldID] = []
+    /// The stops that `orderStops()` must order again, because they now end with a lease.
+    var changed: [ManifoldID] = []
+    /// The stopping manifolds that could be asked to end now, unless a manifold in `new` must end before them.
+    /// `orderStops()` checks this, and then asks them to end.
+    var undecided: [ManifoldID] = []
+    var orders = StopOrders()
+    var groups = StopGroups()
+    /// The `ExternalWork` whose end each worker must await, each with the description of a part that cannot be ended,
+    /// if there is one.
+    var endingWork: [ManifoldID: [ObjectIdentifier: String?]] = [:]
+}
+
 extension EngineMachine {
     /// Decides to stop a manifold and the workers that use its output. `orderStops()` then determines when each is
     /// asked to end. Does nothing if the manifold does not run.
@@ -22,25 +38,27 @@ extension EngineMachine {
         // that it does not wait for its turn in the `StopOrder`.
         let stop = MachineNode.Stop(reason: reason, isUrgent: !self.nodes[id].isReady, isStuck: isStuck)
         self.setState(id, .stopping(phase, stop))
-        self.newStops.append(id)
+        self.stopping.new.append(id)
         self.stopDependents(lacking: id)
         self.endTenure(of: id)
     }
 
-    /// Determines the order in which the manifolds in `newStops`, and their stopping providers, must end. Then sends
+    /// Determines the order in which the manifolds in `stopping.new`, and their stopping providers, must end. Then sends
     /// the request to end to each of these workers that does not have to wait for another worker.
     ///
     /// Call this only after all `requestStop` calls for the current message. Otherwise, a provider could be asked to
     /// end before the engine has recorded that its dependent must stop first.
     mutating func orderStops() {
-        guard !self.newStops.isEmpty || !self.changedStops.isEmpty else { return }
-        let new = exchange(&self.newStops, with: [])
+        guard !self.stopping.new.isEmpty || !self.stopping.changed.isEmpty else { return }
+        let new = exchange(&self.stopping.new, with: [])
         let regrouped = self.groupStops(new)
-        let waiting = self.waitingStops(affectedBy: new + exchange(&self.changedStops, with: []))
+        let waiting = self.waitingStops(affectedBy: new + exchange(&self.stopping.changed, with: []))
         var order = self.stopOrder(for: waiting)
-        if self.stopGroups.removeCycles(in: order) { order = self.stopOrder(for: waiting) }
-        let reordered = self.stopOrders.add(order)
-        for id in exchange(&self.undecidedStops, with: []) + reordered + regrouped + new { self.askToStopInTurn(id) }
+        if self.stopping.groups.removeCycles(in: order) { order = self.stopOrder(for: waiting) }
+        let reordered = self.stopping.orders.add(order)
+        for id in exchange(&self.stopping.undecided, with: []) + reordered + regrouped + new {
+            self.askToStopInTurn(id)
+        }
         self.actions.append(.stopsBegan(new))
     }
 
@@ -54,10 +72,10 @@ extension EngineMachine {
 
     /// Returns the manifolds and gates that come directly before a manifold or a gate in the `StopOrder`.
     private func earlierStops(than node: Int) -> [Int] {
-        guard node >= 0 else { return self.stopGroups.users(of: node) }
+        guard node >= 0 else { return self.stopping.groups.users(of: node) }
         if self.nodes[node].endsWithPermit {
             // The group of a shutdown contains all workers, including those that the permit does not cover.
-            let gates = self.state == .running ? self.stopGroups.users(of: node) : []
+            let gates = self.state == .running ? self.stopping.groups.users(of: node) : []
             return self.delayingUsers(of: node, includingHandles: false) + gates
         }
         let users = self.delayingUsers(of: node, includingHandles: true)
@@ -65,7 +83,7 @@ extension EngineMachine {
         let skipped = Self.edges(from: users.filter { self.nodes[$0].endsWithPermit }) {
             self.nodes[$0].endsWithPermit ? self.delayingUsers(of: $0, includingHandles: true) : []
         }
-        return users + skipped.keys + self.stopGroups.users(of: node)
+        return users + skipped.keys + self.stopping.groups.users(of: node)
     }
 
     private func delayingUsers(of id: ManifoldID, includingHandles: Bool) -> [ManifoldID] {
@@ -118,8 +136,8 @@ extension EngineMachine {
         guard case .stopping(_, let stop) = self.nodes[id].state, stop.progress == .waitingForDependents,
             self.nodes[id].userCount == 0
         else { return }
-        if !stop.isUrgent, !self.newStops.isEmpty { return self.undecidedStops.append(id) }
-        guard stop.isUrgent || self.stopOrders.isTurn(of: id) else { return }
+        if !stop.isUrgent, !self.stopping.new.isEmpty { return self.stopping.undecided.append(id) }
+        guard stop.isUrgent || self.stopping.orders.isTurn(of: id) else { return }
         let skipsGroup = stop.isUrgent || stop.endsWithPermit && self.state != .running
         if !self.waitForLoans(id, includingGroup: !skipsGroup) { self.askToStop(id) }
     }
@@ -138,7 +156,7 @@ extension EngineMachine {
         self.allUsers(of: [id]) {
             let input = self.nodes[$0.manifold].inputs[$0.input]
             // A finished job has released its inputs, but a lease still covers the job and its dependents.
-            let isCoveredJob = self.nodes[$0.manifold].isJob && !self.nodes[$0.manifold].tenures.isEmpty
+            let isCoveredJob = self.nodes[$0.manifold].isJob && !self.nodes[$0.manifold].permit.tenures.isEmpty
             return input.isInUse || isCoveredJob && self.nodes[$0.manifold].isStopping && !input.isHandle
         }.keys.sorted()
     }
@@ -167,7 +185,7 @@ extension EngineMachine {
         for dependent in self.nodes[id].dependents {
             let user = dependent.manifold
             guard self.nodes[user].inputs[dependent.input].isInUse else { continue }
-            if self.nodes[user].inputs[dependent.input].group != nil { self.nodes[user].hasLostMember = true }
+            if self.nodes[user].inputs[dependent.input].group != nil { self.nodes[user].settling.hasLostMember = true }
             body(user)
         }
     }
@@ -249,17 +267,18 @@ extension EngineMachine {
     /// Whether a worker must not be abandoned, because external work under a permit has not ended yet. If the engine
     /// ended, the permit would expire while that work still runs.
     func waitsForExternalWork(_ id: ManifoldID) -> Bool {
-        guard self.endingWork[id] != nil else { return false }
+        guard self.stopping.endingWork[id] != nil else { return false }
         return self.state == .running || self.fatalErrors.isEmpty && !self.configuration.endsContainer
     }
 
     /// Describes a process that has survived SIGKILL, or abandoned Swift code, for which this worker waits.
-    func survivor(of id: ManifoldID) -> String? { self.endingWork[id]?.values.compactMap(\.self).min() }
+    func survivor(of id: ManifoldID) -> String? { self.stopping.endingWork[id]?.values.compactMap(\.self).min() }
 
     mutating func externalWorkEnded(_ work: ObjectIdentifier, of id: ManifoldID) {
-        guard self.endingWork[id]?.removeValue(forKey: work) != nil, self.endingWork[id]?.isEmpty == true
+        guard self.stopping.endingWork[id]?.removeValue(forKey: work) != nil,
+            self.stopping.endingWork[id]?.isEmpty == true
         else { return }
-        self.endingWork[id] = nil
+        self.stopping.endingWork[id] = nil
         // The worker needs time to release its lease.
         guard case .stopping(_, let stop) = self.nodes[id].state, stop.progress == .cancelled else { return }
         self.setStateTimer(id, after: max(self.nodes[id].stopDeadlines.cancelled, Permits.longestEnd))
@@ -269,14 +288,15 @@ extension EngineMachine {
     /// down until it has ended, unless it has failed its liveness check.
     mutating func abandon(_ id: ManifoldID) {
         guard case .stopping(let phase, let stop) = self.nodes[id].state else { return }
-        self.nodes[id].abandonedCount += 1
-        self.nodes[id].waitsForAbandoned = !stop.isStuck
+        self.nodes[id].abandoned.count += 1
+        self.nodes[id].abandoned.delaysStart = !stop.isStuck
         self.nodes[id].stopError = "it did not end in time and may still run"
         let problem = "\(phase == .starting ? "its start" : "its worker") did not end in time and may still run"
         self.report(.abandoned, id, reason: problem)
         self.actions.append(.abandon(id))
         if self.configuration.endsAfterAbandoning, self.state == .running,
-            self.nodes[id].manifold?.isQuarantinable == false, self.reloadedNames.contains(self.nodes[id].name)
+            self.nodes[id].manifold?.isQuarantinable == false,
+            self.replacements.reloadedNames.contains(self.nodes[id].name)
         {
             self.endIfFatal(id, MachineFailure(Verdict.fatal(AbandonedWorker(description: problem))))
         }
@@ -331,18 +351,18 @@ extension EngineMachine {
     /// has exited with 0 after a batch of work does not count as failed. It is recognized by its number of failures in
     /// a row (`inARow`), which is 0.
     func stopFollowsFailure(_ id: ManifoldID) -> Bool {
-        guard self.fatalErrors.isEmpty, !self.nodes[id].hasSteppedDown else { return true }
+        guard self.fatalErrors.isEmpty, !self.nodes[id].permit.hasSteppedDown else { return true }
         guard case .stopping(_, let stop) = self.nodes[id].state else { return false }
         return (stop.reason == .failed || stop.reason == .readyTooSlow) && self.nodes[id].failures.inARow > 0
     }
 
     /// - Parameter generation: nil for a loan.
     mutating func abandonedInstanceEnded(_ id: ManifoldID, generation: Int?) {
-        guard self.nodes[id].abandonedCount > 0 else { return }
-        self.nodes[id].abandonedCount -= 1
-        self.removedIDs.append(id)
+        guard self.nodes[id].abandoned.count > 0 else { return }
+        self.nodes[id].abandoned.count -= 1
+        self.nameIndex.removed.append(id)
         guard generation == self.nodes[id].generation else { return }
-        self.changeNode(id) { $0.waitsForAbandoned = false }
+        self.changeNode(id) { $0.abandoned.delaysStart = false }
         self.startIfPossible(id)
     }
 
@@ -366,13 +386,13 @@ extension EngineMachine {
         let wasReady = self.nodes[id].isReady
         if self.nodes[id].isPublished { self.actions.append(.retract(id)) }
         self.endSettling(id)
-        self.endingWork[id] = nil
+        self.stopping.endingWork[id] = nil
         // The value is gone, so its loans get no time to finish.
         self.cancelLoans(of: id)
         self.setDown(id, self.nodes[id].hold)
         if wasReady { self.stopDependents(lacking: id) }
         self.endTenure(of: id)
-        for tenure in self.nodes[id].tenures { self.tenures[tenure]?.jobs.remove(id) }
+        for tenure in self.nodes[id].permit.tenures { self.tenures[tenure]?.jobs.remove(id) }
         self.stopWaitingForEnd(of: id)
         let unusedProviders = self.releaseInputs(id)
         self.removeFormerMembers(id)
@@ -397,11 +417,11 @@ extension EngineMachine {
     mutating func continueWithoutUsers(_ id: ManifoldID) {
         guard !self.nodes[id].hasInstance else { return self.askToStopInTurn(id) }
         self.startIfPossible(id)
-        self.removedIDs.append(id)
+        self.nameIndex.removed.append(id)
     }
 
     private mutating func continueAfterEnd(of id: ManifoldID, _ unusedProviders: [ManifoldID]) {
-        let due = self.stopGroups.remove(id) + self.stopOrders.remove(id)
+        let due = self.stopping.groups.remove(id) + self.stopping.orders.remove(id)
         for provider in unusedProviders { self.continueWithoutUsers(provider) }
         for provider in due { self.askToStopInTurn(provider) }
         // Find the dependents whose start is delayed because they wait for `id`. Do this before removing `id`, because
@@ -412,7 +432,7 @@ extension EngineMachine {
         for dependent in settling { self.continueSettling(dependent) }
         for job in self.repeatedJobs.workerEnded(id) {
             self.startIfPossible(job)
-            self.removedIDs.append(job)
+            self.nameIndex.removed.append(job)
         }
     }
 }
@@ -444,7 +464,7 @@ extension EngineMachine {
             guard case .stopping(let phase, var stop) = self.nodes[user].state, !stop.endsWithPermit else { continue }
             stop.endsWithPermit = true
             self.nodes[user].state = .stopping(phase, stop)
-            self.changedStops.append(user)
+            self.stopping.changed.append(user)
         }
     }
 }

@@ -18,11 +18,11 @@ struct Tenure: Sendable {
 extension EngineMachine {
     /// Records that a worker has got its permit. A job gives up its permit before it is ready, so it covers nothing.
     mutating func beginTenure(of id: ManifoldID) {
-        self.nodes[id].hasHeldPermit = true
+        if self.nodes[id].permit.holding == .never { self.nodes[id].permit.holding = .ended }
         guard self.nodes[id].isRunning, !self.nodes[id].isJob else { return }
         self.lastTenure += 1
         self.tenures[self.lastTenure] = Tenure(holder: id)
-        self.nodes[id].ownTenure = self.lastTenure
+        self.nodes[id].permit.holding = .during(self.lastTenure)
     }
 
     /// Returns the tenures that cover a new worker: those of the providers whose outputs it receives.
@@ -33,18 +33,18 @@ extension EngineMachine {
         guard !self.tenures.isEmpty else { return ([], []) }
         var (all, forInstalls): ([TenureID], [TenureID]) = ([], [])
         for input in self.nodes[id].inputs where input.isInUse {
-            let own = self.nodes[input.provider].ownTenure.map { [$0] } ?? []
-            all.appendNew(self.nodes[input.provider].tenures + own)
-            if input.group == nil { forInstalls.appendNew(self.nodes[input.provider].installTenures + own) }
+            let own = self.nodes[input.provider].permit.ownTenure.map { [$0] } ?? []
+            all.appendNew(self.nodes[input.provider].permit.tenures + own)
+            if input.group == nil { forInstalls.appendNew(self.nodes[input.provider].permit.installTenures + own) }
         }
         return (all, forInstalls)
     }
 
     /// Ends the tenure of a worker that must stop or has ended, if it has one, and withdraws the results of its jobs.
     mutating func endTenure(of id: ManifoldID) {
-        guard let tenure = self.nodes[id].ownTenure.take().flatMap({ self.tenures.removeValue(forKey: $0) }) else {
-            return
-        }
+        guard case .during(let number) = self.nodes[id].permit.holding else { return }
+        self.nodes[id].permit.holding = .ended
+        guard let tenure = self.tenures.removeValue(forKey: number) else { return }
         self.leaderChecks.holders[id] = nil
         for job in tenure.jobs.sorted() {
             self.requestStop(job, self.state == .running ? .inputStopped(id) : .shutdown)

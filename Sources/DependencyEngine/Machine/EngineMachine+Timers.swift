@@ -2,9 +2,9 @@ import HoldfastUtilities
 
 /// The pending timers. A timer counts as cancelled as soon as its `MachineNode` no longer stores the timer's id.
 struct MachineTimers: Sendable {
-    fileprivate var heap = TimerHeap<ManifoldID>()
+    fileprivate(set) var heap = TimerHeap<ManifoldID>()
     /// The latest time limits of states. Most states end at once, so their limits never have to enter the heap.
-    fileprivate var unsorted: [TimerHeap<ManifoldID>.Timer] = []
+    fileprivate(set) var unsorted: [TimerHeap<ManifoldID>.Timer] = []
     fileprivate var earliestUnsorted: Duration?
 
     mutating func insert(_ id: ManifoldID, at time: Duration) -> TimerID { self.heap.insert(id, at: time) }
@@ -24,7 +24,7 @@ extension EngineMachine {
         var next = self.timers.heap.nextTime
         if let at = self.timers.earliestUnsorted, at < next ?? .longestDelay { next = at }
         if let at = self.shutdown.nextDeadline, at < next ?? .longestDelay { next = at }
-        if let at = self.missingNamesCheckAt, at < next ?? .longestDelay { next = at }
+        if let at = self.missingNames.checkAt, at < next ?? .longestDelay { next = at }
         if let at = self.leaderChecks.nextCheck, at < next ?? .longestDelay { next = at }
         if let at = self.firstStarts?.endsAt, at < next ?? .longestDelay { next = at }
         return next
@@ -32,7 +32,7 @@ extension EngineMachine {
 
     mutating func fireTimers() {
         while let deadline = self.nextDeadline(), deadline <= self.now {
-            if self.missingNamesCheckAt == deadline {
+            if self.missingNames.checkAt == deadline {
                 self.warnAboutMissingNames()
                 continue
             }
@@ -50,9 +50,9 @@ extension EngineMachine {
             }
             self.timers.heap.cancel(timer.id)
             let id = timer.value
-            if self.nodes[id].settleTimer == timer.id {
+            if self.nodes[id].settling.timer == timer.id {
                 self.settleWindowEnded(id)
-            } else if self.nodes[id].loanTimer == timer.id {
+            } else if self.nodes[id].loans.timer == timer.id {
                 self.loanTimeEnded(id)
             } else {
                 self.nodes[id].stateTimer = nil
@@ -63,8 +63,8 @@ extension EngineMachine {
 
     private func isSet(_ timer: TimerHeap<ManifoldID>.Timer) -> Bool {
         let id = timer.value
-        return self.nodes[id].stateTimer == timer.id || self.nodes[id].settleTimer == timer.id
-            || self.nodes[id].loanTimer == timer.id
+        return self.nodes[id].stateTimer == timer.id || self.nodes[id].settling.timer == timer.id
+            || self.nodes[id].loans.timer == timer.id
     }
 
     /// Sets the timer for the current state of a manifold. The manifold gets the trigger `timeout` if it is still in

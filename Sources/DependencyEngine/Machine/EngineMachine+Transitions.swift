@@ -41,7 +41,7 @@ extension EngineMachine {
             self.roundEnded(of: id, nil)
         case .worker(let id, let generation, .ended): self.abandonedInstanceEnded(id, generation: generation)
         case .worker(let id, let generation, .failed(let failure)):
-            if self.nodes[id].abandonedCount > 0 { self.endIfFatal(id, failure) }
+            if self.nodes[id].abandoned.count > 0 { self.endIfFatal(id, failure) }
             self.abandonedInstanceEnded(id, generation: generation)
         case .worker: break
         }
@@ -122,7 +122,7 @@ extension EngineMachine {
         case (_, .worker(.holdsPermit)): self.beginTenure(of: id)
         case (.running, .worker(.stepsDown(let patience))): self.watchWork(of: id, patience: patience)
         case (_, .worker(.externalWorkIsEnding(let work, let survivor))):
-            self.endingWork[id, default: [:]].updateValue(survivor, forKey: work)
+            self.stopping.endingWork[id, default: [:]].updateValue(survivor, forKey: work)
         case (_, .worker(.externalWorkEnded(let work))): self.externalWorkEnded(work, of: id)
         case (_, .worker(.finishedDraining)): self.stopWaitingForDrain(of: id)
         case (_, .worker(.needsTime(let time))): self.nodes[id].extendedUntil = self.now + time

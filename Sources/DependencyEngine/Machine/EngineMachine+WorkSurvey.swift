@@ -59,7 +59,7 @@ extension EngineMachine {
             self.record(rounds, of: id, in: &survey)
             let trouble: WorkSurvey.Trouble = max(rounds, self.troubleWithInputs(of: id, &survey))
             // A value or a job that has done its part must not hide the trouble of another one.
-            if workers.isEmpty, trouble == .none, self.nodes[id].isReady || self.nodes[id].restartsWithPermit {
+            if workers.isEmpty, trouble == .none, self.nodes[id].isReady || self.nodes[id].permit.causedStop {
                 continue
             }
             least = min(least ?? trouble, trouble)
@@ -115,7 +115,7 @@ extension EngineMachine {
         case .backingOff(let until, _) where hasFailed: return .waiting(until: until)
         case .backingOff, nil: break
         }
-        if self.nodes[id].waitsForAbandoned { return .waiting(until: .longestDelay) }
+        if self.nodes[id].abandoned.delaysStart { return .waiting(until: .longestDelay) }
         if self.nodes[id].isOff { return survey.users.contains(id) ? .none : .waiting(until: .longestDelay) }
         guard hasFailed, !self.nodes[id].wasReady || self.isOnTrial(id, now: self.now) else { return .none }
         return self.troubleOfAttempt(of: id, survey)
@@ -123,7 +123,7 @@ extension EngineMachine {
 
     /// Whether a manifold that runs without the lease may be down only because it has no lease.
     private func mayWaitForPermit(_ id: ManifoldID, _ survey: WorkSurvey) -> Bool {
-        guard survey.users.contains(id), self.nodes[id].tenures.isEmpty else { return false }
+        guard survey.users.contains(id), self.nodes[id].permit.tenures.isEmpty else { return false }
         if case .parkedByVerdict = self.nodes[id].hold { return true }
         return self.nodes[id].isRunning && self.nodes[id].inputs.contains(where: \.isAwaited)
     }

@@ -11,48 +11,17 @@ package struct EngineMachine: Sendable {
     package let configuration: EngineConfiguration
     package var nodes: [MachineNode] = []
     package var ids: [String: ManifoldID] = [:]
-    /// The indices of all names, ordered by name, for reports. Empty if names were added or released since the last
-    /// call of `sortNames()`.
-    var idsByName: [ManifoldID] = []
-    /// The indices in `nodes` that new names can use.
-    var freeIDs: [ManifoldID] = []
-    /// The names that were added since the last call of `takeAddedIDs()`.
-    var addedIDs: [ManifoldID] = []
-    /// The nodes that may no longer be installed or needed. `releaseUnusedNames()` checks them, and frees those that
-    /// are unused.
-    var removedIDs: [ManifoldID] = []
-    /// When the engine must call `warnAboutMissingNames()`. Nil if no name is missing.
-    var missingNamesCheckAt: Duration?
-    /// The manifolds whose inputs `warnAboutMissingNames()` must check.
-    var uncheckedIDs: [ManifoldID] = []
-    /// The missing names that `warnAboutMissingNames()` has already checked. The value is true if it has reported a
-    /// warning.
-    var checkedNames: [String: Bool] = [:]
+    var nameIndex = NameIndex()
+    var missingNames = MissingNames()
     var scopes = Scopes()
-    /// The installed manifolds that the latest reload has declared. The next reload replaces only these manifolds.
-    var reloadedNames: Set<String> = []
     var groups: [MachineGroup] = []
     var groupIDs: [String: Int] = [:]
     /// The indices in `groups` that new groups can use.
     var freeGroups: [Int] = []
-    var pendingReplacements = PendingReplacements()
-    /// The copies that were ready when a reload changed them. Each gets its pending replacement when it next stops, so
-    /// that the caller can restart them in turn.
-    var postponed: Set<ManifoldID> = []
+    var replacements = Replacements()
     package var state = EngineState.idle
-    /// The stops that were decided since the last call of `orderStops()`.
-    var newStops: [ManifoldID] = []
-    /// The stops that `orderStops()` must order again, because they now end with a lease.
-    var changedStops: [ManifoldID] = []
-    /// The stopping manifolds that could be asked to end now, unless a manifold in `newStops` must end before them.
-    /// `orderStops()` checks this, and then asks them to end.
-    var undecidedStops: [ManifoldID] = []
-    var stopOrders = StopOrders()
-    var stopGroups = StopGroups()
-    /// The `ExternalWork` whose end each worker must await, each with the description of a part that cannot be ended,
-    /// if there is one.
-    var endingWork: [ManifoldID: [ObjectIdentifier: String?]] = [:]
-    /// The sum of `MachineNode.loanCount` over all nodes.
+    var stopping = Stopping()
+    /// The sum of `MachineNode.Loans.count` over all nodes.
     var loanCount = 0
     /// The schedules of the periodic manifolds, by their names.
     var schedules: [String: Schedule] = [:]
@@ -88,8 +57,6 @@ package struct EngineMachine: Sendable {
     package private(set) var movingCount = 0
 
     let wording: any EngineWording
-    /// Why workers that the latest change of the graph has removed did not stop cleanly, by their names.
-    var failedRemovals: [String: String] = [:]
 
     package init(configuration: EngineConfiguration, wording: any EngineWording = StandardWording()) {
         self.configuration = configuration

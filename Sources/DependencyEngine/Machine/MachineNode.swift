@@ -105,46 +105,19 @@ package struct MachineNode: Sendable {
     /// The timer that limits the current state. It fires when a start or a stop takes too long, or when the delay after
     /// a failure is over.
     var stateTimer: TimerID?
-    /// The timer for the end of the settle window.
-    var settleTimer: TimerID?
+    var settling = Settling()
     /// How many inputs of running workers use the output of this manifold. The count can be above 0 while the manifold
     /// is down, because its dependents may still be running after it has failed.
     var userCount = 0
-    /// How many calls of `Engine.withValue` use the output of the latest worker. Abandoned ones are not counted.
-    var loanCount = 0
-    /// The timer at which those calls are cancelled, or abandoned if they have been cancelled.
-    var loanTimer: TimerID?
-    var areLoansCancelled = false
+    var loans = Loans()
     /// Whether the latest worker can call `Engine.withValue`; see `EngineMachine.canBorrow`.
     var canBorrow = false
-    /// The tenures that cover the latest worker, outermost first.
-    var tenures: [TenureID] = []
-    /// Those of `tenures` that also cover what the worker installs.
-    var installTenures: [TenureID] = []
-    /// The tenure of the permit that the running worker holds itself.
-    var ownTenure: TenureID?
-    /// Whether the latest worker has got a permit, even if its tenure has ended since.
-    var hasHeldPermit = false
-    /// Whether the latest worker gives up its permit because the work under it has failed.
-    var hasSteppedDown = false
-    /// Whether this leadership has not campaigned at its last opportunity, because it had no work.
-    var isAbstaining = false
-    /// Whether the manifold was last made to stop only by the end or the beginning of a leadership's tenure.
-    var restartsWithPermit = false
+    var permit = PermitState()
     /// Whether the manifold is removed or replaced as soon as its worker has ended.
     var isBeingRemoved = false
     /// Whether the manifold was parked individually, and not only through its prefix. If so, it stays parked when the
     /// prefix is resumed.
     var hasOwnPark = false
-    /// True if the latest worker had to stop because it used the output of a group member that has stopped. Other
-    /// members may stop soon too, so the engine waits for the settle window before the next start.
-    var hasLostMember = false
-    /// Whether the start or restart is delayed because members of a group that this manifold needs are starting. This
-    /// delay comes after the usual settle window, and `settleTimer` then holds its time limit.
-    var waitsForMembers = false
-    /// Whether the running worker waits with its restart, because an optional input that it lacks will restart first.
-    /// `settleTimer` then holds the time of the next check.
-    var isRestartPostponed = false
     /// When the latest start or stop began.
     var changeBegan = Duration.zero
     /// Whether an input has become ready since the latest start began.
@@ -166,10 +139,7 @@ package struct MachineNode: Sendable {
     package var generation = 0
     /// How often the start function has returned a worker since the manifold was installed.
     var startCount = 0
-    /// The number of workers and start functions that did not end in time and may still run.
-    var abandonedCount = 0
-    /// Whether the latest worker or start function was abandoned, and must end before the next one starts.
-    var waitsForAbandoned = false
+    var abandoned = Abandoned()
     var failures = FailureCounts()
     /// Why a worker or start function last failed, ended by itself or asked for a restart. Nil if that never happened.
     var endReason: String?
@@ -271,11 +241,12 @@ extension MachineNode {
     var needsRequestForEachRun: Bool { self.manifold?.isRepeatable == false }
     var isJob: Bool { self.manifold?.isJob == true }
     var isUnrequested: Bool { self.manifold?.startsOnRequest == true && self.hold == .parkedOnRequest }
+    var hasHeldPermit: Bool { self.permit.holding != .never }
     var isLeadership: Bool { self.manifold?.form == .permit }
-    var followsPermit: Bool { self.isLeadership || self.restartsWithPermit }
+    var followsPermit: Bool { self.isLeadership || self.permit.causedStop }
 
     /// Whether the manifold stays down for an unknown time, although it has no `Hold`.
-    var isBlocked: Bool { self.waitsForAbandoned || self.isAbstaining }
+    var isBlocked: Bool { self.abandoned.delaysStart || self.permit.isAbstaining }
 
     var endsWithPermit: Bool { if case .stopping(_, let stop) = self.state { stop.endsWithPermit } else { false } }
 
@@ -323,9 +294,9 @@ extension MachineNode {
 
     /// Whether the manifold can start as soon as its required inputs are ready and the engine runs.
     var mayStart: Bool {
-        guard case .down(nil) = self.state, !self.waitsForAbandoned else { return false }
+        guard case .down(nil) = self.state, !self.abandoned.delaysStart else { return false }
         // Other workers may still use the output of the previous worker. They must end before the next worker starts.
-        return self.userCount == 0 && self.loanCount == 0 && self.manifold != nil && !self.isBeingRemoved
+        return self.userCount == 0 && self.loans.count == 0 && self.manifold != nil && !self.isBeingRemoved
     }
 
     /// Whether the manifold is likely to be ready soon: it is installed, and nothing such as a failure or a request
@@ -339,7 +310,7 @@ extension MachineNode {
 
     /// Whether the manifold is starting, stopping or waiting for more changes of its optional inputs.
     var isMoving: Bool {
-        if self.settleTimer != nil { return true }
+        if self.settling.timer != nil { return true }
         return switch self.state {
         case .down, .running(.started), .running(.ready): false
         case .running(.starting): !self.isOff

@@ -127,18 +127,18 @@ extension EngineMachine {
     /// Puts the manifolds whose stops have just begun into groups. Returns the members of earlier groups that no longer
     /// wait for loans.
     mutating func groupStops(_ new: [ManifoldID]) -> [ManifoldID] {
-        guard new.contains(where: { self.nodes[$0].canBorrow || self.nodes[$0].loanCount > 0 }) else { return [] }
+        guard new.contains(where: { self.nodes[$0].canBorrow || self.nodes[$0].loans.count > 0 }) else { return [] }
         let ids = Set(new.filter { self.nodes[$0].isStopping })
-        let due = ids.sorted().flatMap { self.stopGroups.remove($0) }
+        let due = ids.sorted().flatMap { self.stopping.groups.remove($0) }
         // After a shutdown nothing starts again, so a borrower cannot wait for the restart of an unrelated value.
         for part in self.state == .running ? self.relatedParts(of: ids) : [ids.sorted()] {
             let roots = part.filter { self.nodes[$0].canBorrow && !(self.nodes[$0].isJob && self.nodes[$0].wasReady) }
             let borrowers = Set(self.allUsers(of: roots) { ids.contains($0.manifold) }.keys)
-            let lenders = part.filter { self.nodes[$0].loanCount > 0 }
+            let lenders = part.filter { self.nodes[$0].loans.count > 0 }
             guard !borrowers.isEmpty || !lenders.isEmpty else { continue }
             let others = part.filter { !borrowers.contains($0) }
             let values = Set(others.filter { self.nodes[$0].providesValue })
-            self.stopGroups.add(
+            self.stopping.groups.add(
                 ranks: self.ranks(of: borrowers) + [others],
                 lenders: lenders,
                 waitsForLoans: values.contains

@@ -62,7 +62,7 @@ extension EngineRunner {
         let leaderships: [ManifoldID] = self.machine.leaderChecks.leaderships.filter { id in
             if let survey = self.machine.abstention(of: id) { return survey.trouble != .parked }
             if case .stopping(_, let stop) = nodes[id].state, stop.reason == .withoutWork { return true }
-            return nodes[id].hasSteppedDown && (nodes[id].isStopping || nodes[id].retryAt != nil)
+            return nodes[id].permit.hasSteppedDown && (nodes[id].isStopping || nodes[id].retryAt != nil)
         }
         guard !leaderships.isEmpty else { return [] }
         return Set(leaderships.map { nodes[$0].name } + nodes.filter(\.endsWithPermit).map(\.name))
@@ -73,7 +73,7 @@ extension EngineRunner {
 
     /// The workers that keep a lease because covered work does not end, each with a description of that work.
     package var survivors: [(worker: String, problem: String)] {
-        self.machine.endingWork.keys.compactMap { id in
+        self.machine.stopping.endingWork.keys.compactMap { id in
             self.machine.survivor(of: id).map { (self.machine.nodes[id].name, $0) }
         }
         .sorted { $0 < $1 }
@@ -91,13 +91,14 @@ extension EngineRunner {
         let nodes = self.machine.nodes
         let leaderships = nodes.filter { node in
             guard node.isLeadership, !node.isReady, !node.isOff else { return false }
-            if node.isAbstaining, node.mayStart { return true }
+            if node.permit.isAbstaining, node.mayStart { return true }
             return node.hasInstance
                 ? node.isRunning || node.endsWithPermit : node.retryAt != nil && node.failures.inARow == 0
         }
         guard !leaderships.isEmpty else { return ([], []) }
         let hasOtherWork = nodes.contains { node in
-            node.isReady && !node.isJob && !node.isNeeded && node.tenures.isEmpty && node.manifold?.form != .permit
+            node.isReady && !node.isJob && !node.isNeeded && node.permit.tenures.isEmpty
+                && node.manifold?.form != .permit
                 && node.manifold?.isOutermost == false
         }
         guard hasOtherWork else { return ([], []) }
@@ -138,7 +139,7 @@ extension EngineRunner {
     }
 
     /// Why a worker that the latest change of the graph has removed did not stop cleanly.
-    package func failedRemoval(of name: String) -> String? { self.machine.failedRemovals[name] }
+    package func failedRemoval(of name: String) -> String? { self.machine.replacements.failedRemovals[name] }
 
     /// Returns `names` and the manifolds that need them, directly or indirectly, ordered by name.
     package func withDependents(_ names: [String]) -> [String] {
@@ -264,7 +265,7 @@ extension EngineRunner {
 
     private func reportAndHandles(of names: [String]?) -> (EngineReport, [(String, WorkerHandle)]) {
         if names == nil { self.machine.sortNames() }
-        let ids = names?.compactMap { self.machine.ids[$0] } ?? self.machine.idsByName
+        let ids = names?.compactMap { self.machine.ids[$0] } ?? self.machine.nameIndex.sorted
         let reports = ids.compactMap { self.report(of: self.machine.nodes[$0].name) }
         let handles = ids.compactMap { self.slots[$0].handle }.map { ($0.log.manifold, $0) }
         return (EngineReport(state: self.machine.state, manifolds: reports), handles)

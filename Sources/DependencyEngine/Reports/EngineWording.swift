@@ -101,10 +101,10 @@ extension EngineMachine {
             isStandby: node.isStandby,
             isActiveElsewhere: node.isOff,
             isParkedOnRequest: node.hold == .parkedOnRequest,
-            waitsForAbandoned: node.waitsForAbandoned,
+            waitsForAbandoned: node.abandoned.delaysStart,
             failsProbe: self.failsProbe(id),
             isReadyAtStart: node.readiness == .started,
-            isOutdated: node.isRunning && self.postponed.contains(id),
+            isOutdated: node.isRunning && self.replacements.postponed.contains(id),
             failuresInARow: node.failures.inARow,
             stopReason: stopReason
         )

@@ -29,7 +29,7 @@ import Testing
     @Test("a worker that has failed its liveness check is replaced while it runs")
     func stuck() throws {
         let rig = try self.abandoning(stuckFor: .seconds(30))
-        #expect(rig.state("worker") == .starting && rig.node("worker").abandonedCount == 1)
+        #expect(rig.state("worker") == .starting && rig.node("worker").abandoned.count == 1)
     }
 
     @Test(
@@ -43,7 +43,7 @@ import Testing
         var rig = try MachineRig(running: false)
         rig.machine = EngineMachine(configuration: configuration)
         try rig.install([declare("worker").with(\.isQuarantinable, kind == "plugin")])
-        if kind != "installed" { rig.machine.reloadedNames = ["worker"] }
+        if kind != "installed" { rig.machine.replacements.reloadedNames = ["worker"] }
         rig.send(.run)
         rig.started("worker")
         rig.send(.request(.bounce, rig.id("worker")))

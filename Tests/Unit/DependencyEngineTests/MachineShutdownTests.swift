@@ -82,7 +82,7 @@ import Testing
         rig.send(.shutdown(.graceful))
         rig.advance(.seconds(15 * names.count))
         #expect(rig.outcome == .completed)
-        #expect(names.allSatisfy { rig.node($0).abandonedCount == 1 })
+        #expect(names.allSatisfy { rig.node($0).abandoned.count == 1 })
         #expect(rig.events.filter { $0.kind == .abandoned }.count == 10)
         let stops = rig.take().filter { $0.hasPrefix("stop ") }
         #expect(stops.count == 10, "each is asked once")
@@ -106,7 +106,7 @@ import Testing
         #expect(rig.take() == ["retract b", "stop b", "cancel b"])
         rig.advance(.seconds(5))
         #expect(rig.outcome == .completed)
-        #expect(rig.node("b").abandonedCount == 1)
+        #expect(rig.node("b").abandoned.count == 1)
     }
 
     @Test("a cancellation during a graceful shutdown makes it faster")

@@ -156,10 +156,10 @@ import Testing
         #expect(rig.node("a").failures.total == 1)
         rig.advance(.seconds(5))
         #expect(rig.take() == ["abandon a"])
-        #expect(rig.node("a").abandonedCount == 1)
+        #expect(rig.node("a").abandoned.count == 1)
         #expect(rig.state("b") == .ready)
         rig.send(.worker(rig.id("a"), generation: 1, .ended))
-        #expect(rig.node("a").abandonedCount == 0, "an abandoned start that has ended is no longer counted")
+        #expect(rig.node("a").abandoned.count == 0, "an abandoned start that has ended is no longer counted")
         #expect(rig.state("a") == .starting)
     }
 }

@@ -99,7 +99,7 @@ import Testing
         }
         #expect(rig.take().isEmpty)
         #expect(rig.report == before)
-        #expect(rig.machine.nodes.indices.allSatisfy { rig.machine.pendingReplacements[$0] == nil })
+        #expect(rig.machine.nodes.indices.allSatisfy { rig.machine.replacements.pending[$0] == nil })
     }
 
     @Test(
@@ -119,7 +119,7 @@ import Testing
         var rig = try self.running()
         try rig.update(removing: ["b"], installing: [declare("b", needs: ["a"], site: "Second.swift:1")])
         try rig.update(removing: ["b"], installing: [declare("b", needs: ["x"], site: "Third.swift:1")])
-        #expect(rig.machine.pendingReplacements[rig.id("b")]?.site == "Third.swift:1")
+        #expect(rig.machine.replacements.pending[rig.id("b")]?.site == "Third.swift:1")
         rig.ended("c", "b")
         #expect(rig.state("b") == .waiting, "the third declaration needs x, which is not installed")
         #expect(rig.node("b").manifold?.site == "Third.swift:1")
@@ -189,9 +189,9 @@ import Testing
         try rig.update(removing: ["c"], installing: [declare("c", needs: ["b"])])
         rig.advance(.seconds(15))
         #expect(rig.take() == ["retract c", "stop c", "cancel c", "abandon c"])
-        #expect(rig.node("c").abandonedCount == 1)
+        #expect(rig.node("c").abandoned.count == 1)
         rig.send(.worker(rig.id("c"), generation: 1, .failed(MachineFailure(Broken()))))
-        #expect(rig.node("c").abandonedCount == 0)
+        #expect(rig.node("c").abandoned.count == 0)
         rig.started("c")
         #expect(rig.state("c") == .ready)
     }

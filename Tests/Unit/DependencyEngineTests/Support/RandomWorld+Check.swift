@@ -114,7 +114,11 @@ extension RandomWorld {
         {
             self.violation("the shutdown exceeds its deadline")
         }
-        if self.machine.timers.count > max(256, 8 * self.machine.nodes.count) + 64 { self.violation("outdated timers") }
+        if self.machine.timers.heap.count + self.machine.timers.unsorted.count > max(256, 8 * self.machine.nodes.count)
+            + 64
+        {
+            self.violation("outdated timers")
+        }
         for group in self.machine.groups { self.check(group) }
     }
 
@@ -158,7 +162,7 @@ extension RandomWorld {
             self.violation("\(node.name) waits for no round, although one is due at \(schedule.due)")
         }
         let hasInputs = self.machine.hasRequiredInputs(id) && !self.machine.waitsForFirstStarts(id)
-        if self.machine.state == .running && node.mayStart && hasInputs && node.settleTimer == nil {
+        if self.machine.state == .running && node.mayStart && hasInputs && node.settling.timer == nil {
             self.violation("\(node.name) could start, but does not")
         }
     }

@@ -42,7 +42,7 @@ extension RandomWorld {
         // At the end of its time, a shutdown gives up the order.
         if self.machine.shutdown.steps.isHurried, self.machine.shutdown.steps.pending.count < 2 { return }
         let last = self.machine.shutdown.last
-        if self.machine.shutdown.isStoppingLast, last.contains(key.id),
+        if self.machine.shutdown.phase == .stoppingLast, last.contains(key.id),
             self.instances.contains(where: {
                 !$1.isAbandoned && !last.contains($0.id) && self.machine.isCurrent($0.id, $0.generation)
             })
