@@ -14,7 +14,7 @@ extension EngineMachine {
     }
 
     /// Whether a manifold is starting or restarting, and needs only time to become ready.
-    private func isRestarting(_ id: ManifoldID) -> Bool {
+    func isRestarting(_ id: ManifoldID) -> Bool {
         guard !self.nodes[id].isReady, self.nodes[id].hold == nil, !self.nodes[id].isBlocked else {
             return false
         }
@@ -24,7 +24,7 @@ extension EngineMachine {
         if self.nodes[id].hasInstance, self.now - self.nodes[id].changeBegan >= Self.longestWaitForMembers {
             return false
         }
-        return self.futureManifold(id, without: []) != nil && self.hasRequiredInputs(id)
+        return self.futureManifold(id, without: []) != nil && self.hasRequiredInputs(id) && !self.requiresEmptyGroup(id)
     }
 
     /// Begins the settle window. At its end, the manifold reacts to all changes of optional inputs at once. The settle
@@ -44,11 +44,7 @@ extension EngineMachine {
     mutating func optionalInputBecameReady(_ input: MachineNode.Input, of id: ManifoldID) {
         // New members of a group usually arrive together, so they get a settle window of their own.
         if self.nodes[id].settling.isPostponed, input.group != nil { self.endSettling(id) }
-        if self.nodes[id].settling.waitsForMembers || self.nodes[id].settling.isPostponed {
-            self.continueSettling(id)
-        } else {
-            self.beginSettling(id)
-        }
+        if self.nodes[id].settling.waitsForMembers { self.continueSettling(id) } else { self.beginSettling(id) }
     }
 
     /// Reacts to the changes of optional inputs that were collected in the settle window.
@@ -57,9 +53,16 @@ extension EngineMachine {
     /// both cases, it first waits once for the group members that are starting.
     mutating func settleWindowEnded(_ id: ManifoldID) {
         let isRunning = self.nodes[id].isRunning
-        // Restart a worker only while the engine runs. During a shutdown, the worker could not start again.
-        guard !isRunning || self.state == .running else { return self.endSettling(id) }
-        if isRunning, self.nodes[id].isFinishedJob || !self.hasChangedInputs(id) { return self.keepRunning(id) }
+        if isRunning {
+            let changed: [MachineNode.Input] = self.nodes[id].inputs.filter {
+                $0.kind == .optional && $0.generation != self.readyGeneration($0.provider)
+            }
+            // During a shutdown, the worker could not start again.
+            guard self.state == .running, !self.nodes[id].isFinishedJob, !changed.isEmpty else {
+                return self.endSettling(id)
+            }
+            if changed.allSatisfy({ $0.group == nil }), self.postponeRestart(of: id) { return }
+        }
         if !self.nodes[id].settling.waitsForMembers,
             self.nodes[id].inputs.contains(where: { self.isAwaitedMember($0, of: id) })
         {
@@ -74,43 +77,9 @@ extension EngineMachine {
         }
     }
 
-    /// Whether an optional input has changed. An input does not count while its provider is about to restart, because
-    /// the worker would only have to stop again. In a chain, each such restart would cause the next one.
-    private func hasChangedInputs(_ id: ManifoldID) -> Bool {
-        self.nodes[id].inputs.contains {
-            $0.kind == .optional && $0.generation != self.readyGeneration($0.provider) && !self.isAboutToRestart($0)
-        }
-    }
-
-    /// Whether the worker lacks this optional input, and its provider restarts, or will do so for inputs of its own.
-    private func isAboutToRestart(_ input: MachineNode.Input) -> Bool {
-        guard input.kind == .optional, input.group == nil, !input.isInUse else { return false }
-        let provider = input.provider
-        return self.nodes[provider].isRunning && self.nodes[provider].settling.timer != nil
-            || self.isRestarting(provider)
-    }
-
-    /// Ends the settle window of a worker that need not restart now. If it must restart later, postpones that decision.
-    private mutating func keepRunning(_ id: ManifoldID) {
-        let isPostponed = !self.nodes[id].isFinishedJob && self.nodes[id].inputs.contains(where: self.isAboutToRestart)
-        self.endSettling(id)
-        if isPostponed { return self.postponeRestart(of: id, until: self.now + Self.longestWaitForMembers) }
-        // The dependents have expected a restart of this worker. Use timers, because a chain can be too long for a
-        // recursion.
-        for dependent in self.nodes[id].dependents where self.nodes[dependent.manifold].settling.isPostponed {
-            self.postponeRestart(of: dependent.manifold, until: self.now)
-        }
-    }
-
-    private mutating func postponeRestart(of id: ManifoldID, until nextCheck: Duration) {
-        let timer = self.timers.insert(id, at: nextCheck)
-        self.changeNode(id) { $0.settling.wait = .postponed(timer) }
-    }
-
     /// Starts or restarts a manifold that has waited for optional inputs, unless one of them is still expected.
     mutating func continueSettling(_ id: ManifoldID) {
         guard self.nodes[id].isRunning else { return self.startIfPossible(id) }
-        if self.nodes[id].settling.isPostponed { return self.settleWindowEnded(id) }
         guard self.nodes[id].settling.waitsForMembers else { return }
         if let index = self.findInput(of: id, where: { $0.isAwaitedMember($1, of: id) }) {
             self.nodes[id].delayingInput = index
@@ -128,9 +97,8 @@ extension EngineMachine {
     /// The manifolds that need `id`, and have delayed their start or restart.
     func settlingDependents(of id: ManifoldID) -> [ManifoldID] {
         self.nodes[id].dependents.map(\.manifold).filter {
-            self.nodes[$0].settling.timer != nil
-                && (!self.nodes[$0].hasInstance || self.nodes[$0].settling.waitsForMembers
-                    || self.nodes[$0].settling.isPostponed)
+            self.nodes[$0].settling.wait != nil
+                && (!self.nodes[$0].hasInstance || self.nodes[$0].settling.waitsForMembers)
         }
     }
 }

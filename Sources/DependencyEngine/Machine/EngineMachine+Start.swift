@@ -18,7 +18,8 @@ extension EngineMachine {
         guard !self.repeatedJobs.isDelayed(id), !self.requiresEmptyGroup(id) else { return }
         if self.nodes[id].isLeadership, !self.decideCampaign(of: id) { return }
         let shouldSettle = self.mustFinishSettleWindow(id) || self.delayingInput(of: id, includingExpected: true) != nil
-        if shouldSettle, !hasSettled { self.beginSettling(id) } else { self.start(id) }
+        if shouldSettle, !hasSettled { return self.beginSettling(id) }
+        if !self.postponeStart(of: id) { self.start(id) }
     }
 
     /// Returns the index of an input for which `matches` is true. The search begins at the input that last delayed the
@@ -61,7 +62,7 @@ extension EngineMachine {
 
     private mutating func start(_ id: ManifoldID) {
         self.endSettling(id)
-        self.nodes[id].settling.hasLostMember = false
+        self.nodes[id].settling = MachineNode.Settling()
         self.nodes[id].hasNewInput = false
         (self.nodes[id].permit.holding, self.nodes[id].permit.hasSteppedDown) = (.never, false)
         self.forgetAwaitedInputs(of: id)

@@ -32,6 +32,10 @@ extension EngineMachine {
     {
         self.endSettling(id)
         self.noteCause(ofStop: id, reason)
+        self.nodes[id].settling.causedStop =
+            if case .inputStopped(let input) = reason { self.nodes[input].settling.causedStop } else {
+                reason == .optionalInputsChanged
+            }
         self.nodes[id].stopError = nil
         self.nodes[id].changeBegan = self.now
         // If the worker has not become ready, no other worker can be using it. Its stop is then marked as urgent, so

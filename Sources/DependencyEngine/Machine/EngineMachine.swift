@@ -26,6 +26,7 @@ package struct EngineMachine: Sendable {
     /// The schedules of the periodic manifolds, by their names.
     var schedules: [String: Schedule] = [:]
     var repeatedJobs = RepeatedJobs()
+    var postponements = Postponements()
     /// The tenures that have not ended.
     var tenures: [TenureID: Tenure] = [:]
     var lastTenure = 0
@@ -98,6 +99,7 @@ package struct EngineMachine: Sendable {
         if hasInstance != hadInstance { self.instanceCount += hasInstance ? 1 : -1 }
         if isMoving != wasMoving { self.movingCount += isMoving ? 1 : -1 }
         self.leaderChecks.check(at: self.now)
+        if !self.postponements.isEmpty { self.wakePostponed(after: id) }
     }
 
     /// Moves a manifold to another state, and cancels the timer of the previous state.

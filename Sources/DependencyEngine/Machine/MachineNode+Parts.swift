@@ -18,6 +18,8 @@ extension MachineNode {
         /// True if the latest worker had to stop because it used the output of a group member that has stopped. Other
         /// members may stop soon too, so the engine waits for the settle window before the next start.
         var hasLostMember = false
+        /// Whether the latest worker had to stop because it, or a provider, restarted for optional inputs.
+        var causedStop = false
 
         var timer: TimerID? {
             switch self.wait {
