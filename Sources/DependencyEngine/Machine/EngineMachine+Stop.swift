@@ -67,7 +67,11 @@ extension EngineMachine {
     }
 
     private func stopOrder(for ids: [ManifoldID]) -> StopOrder {
-        StopOrder(users: Self.edges(from: ids, next: self.earlierStops)) { $0 >= 0 && self.nodes[$0].isStopping }
+        StopOrder(roots: ids) {
+            self.earlierStops(than: $0)
+        } isStopping: {
+            $0 >= 0 && self.nodes[$0].isStopping
+        }
     }
 
     /// Whether a stopping provider of `id` must wait until `id`, or the dependents of `id`, have ended. False if the
@@ -83,6 +87,9 @@ extension EngineMachine {
             return self.delayingUsers(of: node, includingHandles: false) + gates
         }
         let users = self.delayingUsers(of: node, includingHandles: true)
+        guard users.contains(where: { self.nodes[$0].endsWithPermit }) else {
+            return users + self.stopping.groups.users(of: node)
+        }
         // This manifold has time to wait for the workers that its users skip because of their permit.
         let skipped = Self.edges(from: users.filter { self.nodes[$0].endsWithPermit }) {
             self.nodes[$0].endsWithPermit ? self.delayingUsers(of: $0, includingHandles: true) : []
@@ -91,10 +98,14 @@ extension EngineMachine {
     }
 
     private func delayingUsers(of id: ManifoldID, includingHandles: Bool) -> [ManifoldID] {
-        (self.nodes[id].dependents + self.nodes[id].deferredDependents).filter {
-            self.delaysProviders($0.manifold)
-                && (includingHandles || !self.nodes[$0.manifold].inputs[$0.input].isHandle)
-        }.map(\.manifold)
+        var users: [ManifoldID] = []
+        for user in [self.nodes[id].dependents, self.nodes[id].deferredDependents].joined()
+        where self.delaysProviders(user.manifold)
+            && (includingHandles || !self.nodes[user.manifold].inputs[user.input].isHandle)
+        {
+            users.append(user.manifold)
+        }
+        return users
     }
 
     /// The manifolds whose workers use the output of `id`.

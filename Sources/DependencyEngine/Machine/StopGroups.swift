@@ -88,7 +88,9 @@ struct StopGroups: Sendable {
     /// Returns whether there was such a member.
     mutating func removeCycles(in order: StopOrder) -> Bool {
         guard !self.gateUsers.isEmpty else { return false }
-        let ids = order.stopping.filter { id in self.members[id]?.awaitedGate.map { order.areInCycle(id, $0) } == true }
+        let ids = order.stopping.map(\.id).filter { id in
+            self.members[id]?.awaitedGate.map { order.areInCycle(id, $0) } == true
+        }
         for id in ids { self.members[id]?.awaitedGate = nil }
         return !ids.isEmpty
     }
