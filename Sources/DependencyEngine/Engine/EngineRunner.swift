@@ -182,10 +182,12 @@ extension EngineRunner {
         var messages: [EngineMessage] = []
         for _ in 0..<16 {
             self.mailbox.takeAll(into: &messages)
-            for message in messages { self.handle(message) }
-            self.endTurn()
-            messages.removeAll(keepingCapacity: true)
-            self.releaseEnded()
+            WorkerThreads.shared.inBatch {
+                for message in messages { self.handle(message) }
+                self.endTurn()
+                messages.removeAll(keepingCapacity: true)
+                self.releaseEnded()
+            }
             if self.mailbox.endTurnIfEmpty(reusing: messages) { return }
         }
         self.scheduleTurn()

@@ -20,6 +20,8 @@ final class WorkerThreads: TaskExecutor {
     private static let limitWithProgress = 128 + coreCount
     /// How long jobs may wait for a thread before another one is added.
     private static let longestWait = Duration.milliseconds(10)
+    /// How many jobs `inBatch` collects at most.
+    private static let batchSize: Int = 32
     /// If a worker uses a thread for this number of seconds without a pause, the engine logs a warning.
     private static let warningAfterSeconds = 5
 
@@ -74,6 +76,9 @@ final class WorkerThreads: TaskExecutor {
         /// Surplus idle threads do not exit until `seconds` reaches this value. Jobs have blocked recently, so these
         /// threads will probably be needed again.
         var keepsThreadsUntil = 0
+
+        /// The thread that is in `inBatch`.
+        var batching: ThreadID?
 
         /// Whether the caller must wake a thread because of the waiting jobs.
         mutating func mustWake() -> Bool {
@@ -153,11 +158,23 @@ final class WorkerThreads: TaskExecutor {
         if hasBacklog { self.watchShare(of: worker) }
     }
 
-    private func add(_ job: Job) {
+    /// Wakes no thread for the first jobs that `body` adds, until it returns. Otherwise a thread would end each short job
+    /// and fall asleep before the next one arrives. Only the engine's thread calls this, and `body` must not block.
+    func inBatch(_ body: () -> Void) {
+        self.state.withLock { $0.batching = .current }
+        body()
+        self.add(nil)
+    }
+
+    /// - Parameter job: nil ends a batch.
+    private func add(_ job: Job?) {
         enum Reaction { case none, run(Activity), limitWait(begunCount: Int) }
         var mustWake = false
         let reaction = self.state.withLock { state -> Reaction in
-            state.jobs.append(job)
+            if let job { state.jobs.append(job) } else { state.batching = nil }
+            guard !state.jobs.isEmpty, state.jobs.count >= Self.batchSize || state.batching != .current else {
+                return .none
+            }
             mustWake = state.mustWake()
             // No new thread is needed if there is a sleeping thread for each waiting job. Each woken thread takes one
             // job and wakes the next thread.
