@@ -19,7 +19,7 @@ extension EngineRunner {
                 self.metrics?.setLastSuccess(of: self.machine.nodes[id].name, to: time ?? 0)
             case .drain(let id): self.slots[id].handle?.request(.draining)
             case .stop(let id):
-                if self.machine.stopFollowsFailure(id) {
+                if !self.machine.fatalErrors.isEmpty || self.machine.nodes[id].stopFollowsFailure {
                     self.slots[id].handle?.tasks.state.withLock { $0.followsFailure = true }
                 }
                 self.slots[id].handle?.request(.stopping)

@@ -10,15 +10,16 @@ struct Borrower: Sendable {
 
 /// The rules for loans. A loan counts as a user of the value.
 extension EngineMachine {
-    /// Whether a new worker can borrow: it has the input `.engine`, or receives a value that may contain the engine.
-    func canBorrow(_ id: ManifoldID) -> Bool {
-        if self.nodes[id].manifold?.needsEngine == true { return true }
+    /// Records whether a new worker can borrow: it has the input `.engine`, or receives a value that may contain the
+    /// engine.
+    mutating func decideBorrowing(of id: ManifoldID) {
+        var canBorrow: Bool = self.nodes[id].manifold?.needsEngine == true
         for input in self.nodes[id].inputs where self.nodes[input.provider].providesValue {
             if self.nodes[input.provider].canBorrow || self.nodes[input.provider].manifold?.needsEngine == true {
-                return true
+                canBorrow = true
             }
         }
-        return false
+        self.nodes[id].canBorrow = canBorrow
     }
 
     /// Whether a loan can begin now. A stopping worker lends its value only to the callers that a stop waits for, so

@@ -78,9 +78,9 @@ extension EngineMachine {
             let input = self.nodes[id].inputs[index]
             self.nodes[id].inputs[index].isMissed = input.group != nil && !input.isInUse
         }
-        self.nodes[id].canBorrow = self.canBorrow(id)
+        self.decideBorrowing(of: id)
         self.nodes[id].loans.limit = nil
-        (self.nodes[id].permit.tenures, self.nodes[id].permit.installTenures) = self.inheritedTenures(of: id)
+        self.inheritTenures(of: id)
         if self.nodes[id].isJob {
             for tenure in self.nodes[id].permit.tenures { self.tenures[tenure]?.jobs.insert(id) }
         }
@@ -90,7 +90,9 @@ extension EngineMachine {
     }
 
     func startDeadline(_ id: ManifoldID) -> Duration {
-        self.nodes[id].manifold?.startDeadline ?? self.configuration.startDeadline
+        // With `self` after `??`, Swift would copy the machine.
+        let standard: Duration = self.configuration.startDeadline
+        return self.nodes[id].manifold?.startDeadline ?? standard
     }
 
     /// The generation of the manifold if it is ready, otherwise 0.

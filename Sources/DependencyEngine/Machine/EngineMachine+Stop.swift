@@ -362,15 +362,6 @@ extension EngineMachine {
         self.endIfFatal(id, failure)
     }
 
-    /// Whether the worker is stopped because it has failed, or because an error shuts the engine down. A program that
-    /// has exited with 0 after a batch of work does not count as failed. It is recognized by its number of failures in
-    /// a row (`inARow`), which is 0.
-    func stopFollowsFailure(_ id: ManifoldID) -> Bool {
-        guard self.fatalErrors.isEmpty, !self.nodes[id].permit.hasSteppedDown else { return true }
-        guard case .stopping(_, let stop) = self.nodes[id].state else { return false }
-        return (stop.reason == .failed || stop.reason == .readyTooSlow) && self.nodes[id].failures.inARow > 0
-    }
-
     /// - Parameter generation: nil for a loan.
     mutating func abandonedInstanceEnded(_ id: ManifoldID, generation: Int?) {
         guard self.nodes[id].abandoned.count > 0 else { return }

@@ -25,19 +25,18 @@ extension EngineMachine {
         self.nodes[id].permit.holding = .during(self.lastTenure)
     }
 
-    /// Returns the tenures that cover a new worker: those of the providers whose outputs it receives.
+    /// Records the tenures that cover a new worker: those of the providers whose outputs it receives.
     ///
-    /// `forInstalls` leaves out those that come through a group. A server that needs all routes would otherwise lose
+    /// `installTenures` leaves out those that come through a group. A server that needs all routes would otherwise lose
     /// its tenants at the end of a tenure, only because one route has needed the permit.
-    func inheritedTenures(of id: ManifoldID) -> (all: [TenureID], forInstalls: [TenureID]) {
-        guard !self.tenures.isEmpty else { return ([], []) }
+    mutating func inheritTenures(of id: ManifoldID) {
         var (all, forInstalls): ([TenureID], [TenureID]) = ([], [])
-        for input in self.nodes[id].inputs where input.isInUse {
+        for input in self.tenures.isEmpty ? [] : self.nodes[id].inputs where input.isInUse {
             let own = self.nodes[input.provider].permit.ownTenure.map { [$0] } ?? []
             all.appendNew(self.nodes[input.provider].permit.tenures + own)
             if input.group == nil { forInstalls.appendNew(self.nodes[input.provider].permit.installTenures + own) }
         }
-        return (all, forInstalls)
+        (self.nodes[id].permit.tenures, self.nodes[id].permit.installTenures) = (all, forInstalls)
     }
 
     /// Ends the tenure of a worker that must stop or has ended, if it has one, and withdraws the results of its jobs.

@@ -110,7 +110,7 @@ package struct MachineNode: Sendable {
     /// is down, because its dependents may still be running after it has failed.
     var userCount = 0
     var loans = Loans()
-    /// Whether the latest worker can call `Engine.withValue`; see `EngineMachine.canBorrow`.
+    /// Whether the latest worker can call `Engine.withValue`; see `EngineMachine.decideBorrowing`.
     var canBorrow = false
     var permit = PermitState()
     /// Whether the manifold is removed or replaced as soon as its worker has ended.
@@ -163,7 +163,7 @@ struct FailureCounts: Sendable {
     var quickBounces = 0
     /// When the latest failure occurred.
     var lastAt = Duration.zero
-    var lastBounceAt: Duration?
+    @CompactDuration var lastBounceAt: Duration?
     var lastDelay = Duration.zero
     var lastError: String?
     /// The longest time for which a worker was ready before one of the failures in a row. Only short times count.
@@ -249,6 +249,15 @@ extension MachineNode {
     var isBlocked: Bool { self.abandoned.delaysStart || self.permit.isAbstaining }
 
     var endsWithPermit: Bool { if case .stopping(_, let stop) = self.state { stop.endsWithPermit } else { false } }
+
+    /// Whether the worker is stopped because it or the work under its permit has failed. A worker that has ended a batch
+    /// of work does not count as failed. It is recognized by its number of failures in a row, which is 0.
+    var stopFollowsFailure: Bool {
+        guard case .stopping(_, let stop) = self.state, !self.permit.hasSteppedDown else {
+            return self.permit.hasSteppedDown
+        }
+        return (stop.reason == .failed || stop.reason == .readyTooSlow) && self.failures.inARow > 0
+    }
 
     /// Whether the worker was asked to end, or the start function was cancelled.
     package var isStopRequested: Bool {

@@ -74,8 +74,8 @@ public struct Manifold: Sendable {
     var start: @Sendable @concurrent (InputValues) async throws -> StartedWorker
     package var readiness = Readiness.started
     package var deadlines = StopDeadlines()
-    package var startDeadline: Duration?
-    package var drainDeadline: Duration?
+    @CompactDuration package var startDeadline: Duration? = nil
+    @CompactDuration package var drainDeadline: Duration? = nil
     /// Nil unless the manifold was declared with `restart(_:)`.
     package var declaredPolicy: RestartPolicy?
     /// The groups that the manifold is a member of. See `ResourceGroup`.
@@ -85,7 +85,7 @@ public struct Manifold: Sendable {
     /// Whether the manifold was declared with `ready:`.
     package var hasProbe = false
     /// If set, the probe keeps running at this interval, and the worker is degraded while it keeps failing.
-    package var probeInterval: Duration?
+    @CompactDuration package var probeInterval: Duration? = nil
     /// The values of the inputs that are settings. A reload restarts the worker if they differ.
     var settings: [DeclaredSetting] = []
     /// Whether the manifold has the input `.engine`.

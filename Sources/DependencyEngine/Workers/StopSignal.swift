@@ -87,7 +87,7 @@ struct WorkerTasks: Sendable {
         var lastHeartbeat = Duration.zero
         /// The longest time between two heartbeats, if the worker has set it with
         /// `WorkerContext.expectHeartbeats(within:)`.
-        var heartbeatLimit: Duration?
+        @CompactDuration var heartbeatLimit: Duration?
         /// The error with which the start function or the worker has ended.
         var error: (any Error)?
         /// The worker that the start function has returned. Nil before that, and after the worker has ended.

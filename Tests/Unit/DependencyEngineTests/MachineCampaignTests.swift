@@ -53,7 +53,7 @@ import Testing
         rig.signalReady("takeover")
         if name == "scheduler" { rig.started("database") }
         #expect(self.fail(name, in: &rig) == 30)
-        #expect(rig.machine.stopFollowsFailure(rig.id("leader")))
+        #expect(rig.node("leader").stopFollowsFailure)
         rig.ended("takeover", "leader")
         #expect(rig.report["leader"]?.degraded?.hasSuffix("can start; \(name): broken") == true)
         rig.advance(.seconds(1))
