@@ -163,11 +163,15 @@ final class WorkerThreads: TaskExecutor {
     func inBatch(_ body: () -> Void) {
         self.state.withLock { $0.batching = .current }
         body()
-        self.add(nil)
+        // Each job may need a new thread, as if it had been added alone.
+        for _ in 0...self.state.withLock({ $0.jobs.count }) { guard self.add(nil) else { return } }
     }
 
+    /// Returns whether it has added a thread.
+    ///
     /// - Parameter job: nil ends a batch.
-    private func add(_ job: Job?) {
+    @discardableResult
+    private func add(_ job: Job?) -> Bool {
         enum Reaction { case none, run(Activity), limitWait(begunCount: Int) }
         var mustWake = false
         let reaction = self.state.withLock { state -> Reaction in
@@ -187,9 +191,12 @@ final class WorkerThreads: TaskExecutor {
         if mustWake { self.wakeUp.signal() }
         switch reaction {
         case .none: break
-        case .run(let activity): self.run(activity)
+        case .run(let activity):
+            self.run(activity)
+            return true
         case .limitWait(let begunCount): self.limitWait(begunCount)
         }
+        return false
     }
 
     // MARK: Threads
