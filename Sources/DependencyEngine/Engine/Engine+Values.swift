@@ -96,9 +96,10 @@ extension EngineRunner {
             if let id = self.machine.ids[name], self.machine.canLend(id, to: borrower),
                 let worker = self.slots[id].handle
             {
-                return (
-                    try self.output(of: worker), try self.beginLoan(from: worker, as: .init(resource.name, in: engine))
-                )
+                // During a wait, the caller's scope can have got a manifold of its own with this name.
+                let isCurrent: Bool = self.machine.fullName(of: resource.name, for: engine.owner) == name
+                let offered: LoanDesk.Name? = isCurrent ? LoanDesk.Name(resource.name, in: engine) : nil
+                return (try self.output(of: worker), try self.beginLoan(from: worker, as: offered))
             }
             try self.requireInstalled(name)
             if let id = self.machine.ids[name], let obstacle = self.machine.obstacle(toLoanOf: id, to: borrower) {
@@ -129,7 +130,7 @@ extension EngineRunner {
     }
 
     /// Also offers the value for further loans if its worker is ready.
-    private func beginLoan(from worker: WorkerHandle, as name: LoanDesk.Name) throws(EngineError) -> Loan {
+    private func beginLoan(from worker: WorkerHandle, as name: LoanDesk.Name?) throws(EngineError) -> Loan {
         let own = worker.manifold.isJob ? nil : worker.tasks.state.withLock { $0.ownCoverage }
         let node = self.machine.nodes[worker.id]
         let offer: LoanDesk.Offer? = self.slots[worker.id].output.map {
@@ -144,7 +145,7 @@ extension EngineRunner {
             throw .notReady(manifold: worker.log.manifold, cause: "it has ended")
         }
         self.record(loan)
-        if node.isReady {
+        if node.isReady, let name {
             self.desk.offer(offer, as: name)
             self.hasOffers = true
         } else {

@@ -199,6 +199,26 @@ import Testing
         }
     }
 
+    @Test("a call that has waited for an outer value does not hide a later value of its own scope")
+    func shadowedDuringWait() async throws {
+        let gate = Gate()
+        let outer = Manifold.computed(.a) {
+            await gate.pass()
+            return "outer"
+        }
+        try await withEngine([outer], clock: ManualClock()) { engine in
+            try await engine.update(prefix: "north") { Manifold.manager }
+            let scoped = try await engine.value(of: Resource<Engine>.manager.under("north"))
+            async let waiting = scoped.withValue(of: .a) { $0 }
+            while await !engine.runner.hasWaiters { try Task.checkCancellation() }
+            try await scoped.install([.constant(.a, "own")])
+            try await engine.ready(["north/a"])
+            gate.open()
+            let values = try await [waiting, scoped.withValue(of: .a) { $0 }]
+            #expect(values == ["outer", "own"])
+        }
+    }
+
     @Test("a task that outlives a loan is treated like any other caller")
     func leftoverTask() async throws {
         try await withEngine([.constant(self.pool, 1), self.value(.a)], clock: ManualClock()) { engine in
