@@ -28,8 +28,7 @@ final class Loan: Covered {
         if !wasAbandoned { self.lender.endActivity(isLoan: true) }
     }
 
-    /// The handlers of the cancellation are the user's code and may block, so they run on one of the `WorkerThreads`.
-    func cancel() { WorkerThreads.shared.call { self.task.cancel() } }
+    func cancel() { self.lender.cancelLater(blaming: self.responsibleWorker ?? "") { self.task.cancel() } }
 
     var engine: EngineRunner { self.lender.engine }
     var title: String { "a call of withValue for \(self.lender.log.manifold)" }

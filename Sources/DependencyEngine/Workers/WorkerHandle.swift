@@ -117,11 +117,15 @@ final class WorkerHandle: TaskExecutor {
     /// Cancels a task on one of the `WorkerThreads`. Its cancellation handlers are the user's code and may block, so
     /// they must not run on the engine's thread. The cancellation does not wait behind the worker's other tasks.
     func cancelLater<Result, Failure>(_ task: Task<Result, Failure>?) {
-        guard let task else { return }
+        if let task { self.cancelLater(blaming: self.log.manifold) { task.cancel() } }
+    }
+
+    /// - Parameter worker: is named if a cancellation handler crashes.
+    func cancelLater(blaming worker: String, _ cancel: @escaping @Sendable () -> Void) {
         // A test clock must not move on before the cancellation has arrived.
         self.tasks.countAwake(1, isCheck: true)
-        WorkerThreads.shared.call { [name = self.log.manifold, tasks = self.tasks] in
-            attributingCrashes(to: name) { task.cancel() }
+        WorkerThreads.shared.call { [tasks = self.tasks] in
+            attributingCrashes(to: worker, cancel)
             tasks.countAwake(-1, isCheck: true)
         }
     }
