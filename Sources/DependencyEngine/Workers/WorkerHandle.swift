@@ -71,15 +71,22 @@ final class WorkerHandle: TaskExecutor {
 
     private func run(_ started: Manifold.StartedWorker?) async {
         do {
-            guard let started = try await self.start(or: started) else { return }
-            try await started.worker.run(self.context())
-            guard self.tasks.phase == .running else { return self.end(nil) }
-            throw UnexpectedReturn()
+            guard let running = try await self.start(or: started) else { return }
+            try await running.worker.run(self.context())
+            self.end(self.tasks.phase == .running ? UnexpectedReturn() : nil, after: started)
         } catch {
-            // The user's `classify` and shutdown handlers may block, so they must not use Swift's threads.
-            guard started?.usesSwiftThreads == true else { return self.end(error) }
-            WorkerThreads.shared.call(for: self) { self.withContext { self.end(error) } }
+            self.end(error, after: started)
         }
+    }
+
+    /// The user's `classify` and shutdown handlers may block, so a service must not call them on Swift's threads.
+    @inline(never)
+    private func end(_ error: (any Error)?, after started: Manifold.StartedWorker?) {
+        guard started?.usesSwiftThreads == true, error != nil || self.tasks.state.withLock({ $0.shutDown != nil })
+        else {
+            return self.end(error)
+        }
+        WorkerThreads.shared.call(for: self) { self.withContext { self.end(error) } }
     }
 
     /// Stores the function that begins the worker's graceful shutdown. Calls it now if the stop was already requested.
