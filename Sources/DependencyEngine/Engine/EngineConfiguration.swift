@@ -5,6 +5,7 @@ public struct EngineConfiguration: Sendable, Hashable {
     /// When an optional input of a running manifold becomes ready, the engine waits for this time before it restarts
     /// the manifold. If more optional inputs become ready in the meantime, one restart is enough for all of them. The
     /// engine also delays the start of a manifold by up to this time if its optional inputs are likely to change soon.
+    /// The restart waits for longer while a provider is starting, or is about to restart.
     public var settleWindow: Duration
     /// The time limit for a start function. If it takes longer, it is cancelled, which counts as a failure.
     /// `Manifold.starting(within:)` sets another limit for one manifold.

@@ -62,7 +62,12 @@ extension EngineMachine {
         return false
     }
 
-    private func isUnsettled(_ id: ManifoldID) -> Bool { self.nodes[id].settling.wait != nil || self.isRestarting(id) }
+    private func isUnsettled(_ id: ManifoldID) -> Bool {
+        // A manifold that has failed can wait for long until its old users have ended.
+        let waitsForUsers: Bool =
+            !self.nodes[id].hasInstance && self.nodes[id].userCount + self.nodes[id].loans.count > 0
+        return self.nodes[id].settling.wait != nil || !waitsForUsers && self.isRestarting(id)
+    }
 
     /// The providers whose restart makes this manifold restart. Missing members of a group have their own wait.
     private func settlingProviders(of id: ManifoldID) -> [ManifoldID] {

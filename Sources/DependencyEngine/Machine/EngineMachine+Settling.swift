@@ -91,6 +91,7 @@ extension EngineMachine {
     /// Starts or restarts the manifolds that have waited only because `id` was likely to be ready soon. Does nothing if
     /// `id` is still likely to be ready soon.
     mutating func startDelayedDependents(_ id: ManifoldID) {
+        self.wakePostponed(after: id)
         for dependent in self.settlingDependents(of: id) { self.continueSettling(dependent) }
     }
 

@@ -169,6 +169,20 @@ import Testing
         #expect(rig.machine.nodes[4...].allSatisfy { $0.generation == 2 && !$0.received.contains(0) })
     }
 
+    @Test("a failed provider whose old user does not end keeps no worker from getting another optional input")
+    func failedProvider() throws {
+        var rig = try MachineRig([declare("b"), declare("slow", needs: ["b"]), declare("w", optional: ["a", "b"])])
+        rig.started("b", "slow", "w")
+        rig.ended("b", error: Verdict.bounce("again"))
+        rig.ended("w")
+        rig.advance(.milliseconds(50))
+        rig.started("w")
+        try rig.install([declare("a")])
+        rig.started("a")
+        rig.advance(.milliseconds(50))
+        #expect(rig.node("slow").isStopping && rig.node("w").isStopping)
+    }
+
     @Test("the explanation of a long chain is short, and has its root causes", arguments: [24, 25, 26, 2_000])
     func longExplanation(length: Int) throws {
         let chain = (1...length).map { declare("w\($0)", needs: ["w\($0 - 1)"], optional: $0 == 1 ? ["cache"] : []) }
