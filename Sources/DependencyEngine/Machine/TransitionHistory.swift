@@ -111,6 +111,11 @@ package struct CompactDuration: Sendable {
 
     package var wrappedValue: Duration? {
         get { self.nanoseconds == .min ? nil : .nanoseconds(self.nanoseconds) }
-        set { self.nanoseconds = newValue.map { Int64(clamping: $0.attoseconds / 1_000_000_000) } ?? .min }
+        set {
+            self.nanoseconds =
+                newValue.map {
+                    Int64(clamping: ($0.attoseconds + 500_000_000 * $0.attoseconds.signum()) / 1_000_000_000)
+                } ?? .min
+        }
     }
 }
