@@ -36,7 +36,11 @@ final class LoanDesk: Sendable {
     private struct State {
         var offers: [Name: Offer] = [:]
         var loans: [ObjectIdentifier: Loan] = [:]
+        var requestCount: Int = 0
     }
+
+    /// One of so many loans goes through the engine. A loop of loans would otherwise never let other tasks use its thread.
+    private static let pauseInterval: Int = 128
 
     private let state = Locked(State())
 
@@ -45,7 +49,9 @@ final class LoanDesk: Sendable {
     /// Returns nil if the caller must ask the engine.
     func beginLoan<Value: Sendable>(of name: Name) -> (Value, Loan)? {
         self.state.withLock { state in
-            guard let offer: Offer = state.offers[name], let value: Value = offer.output.value(as: Value.self),
+            state.requestCount += 1
+            guard !state.requestCount.isMultiple(of: Self.pauseInterval), let offer: Offer = state.offers[name],
+                let value: Value = offer.output.value(as: Value.self),
                 let loan = Loan(offer)
             else { return nil }
             state.loans[ObjectIdentifier(loan)] = loan

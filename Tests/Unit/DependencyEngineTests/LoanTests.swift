@@ -219,6 +219,27 @@ import Testing
         }
     }
 
+    @Test("loops of loans on all of Swift's threads let other tasks run")
+    func busyLoops() async throws {
+        try await withEngine([.constant(.a, "a")]) { engine in
+            let isDone = Locked(false)
+            let loops = (0..<coreCount).map { _ in
+                Task.detached {
+                    var count = 0
+                    while count < 1_000_000, !isDone.withLock({ $0 }) {
+                        count += try await engine.withValue(of: .a) { _ in 1 }
+                        if count == 1_000 { Task.detached { isDone.withLock { $0 = true } } }
+                    }
+                    return count
+                }
+            }
+            for loop in loops {
+                let count = try await loop.value
+                #expect(count < 1_000_000)
+            }
+        }
+    }
+
     @Test("a task that outlives a loan is treated like any other caller")
     func leftoverTask() async throws {
         try await withEngine([.constant(self.pool, 1), self.value(.a)], clock: ManualClock()) { engine in
