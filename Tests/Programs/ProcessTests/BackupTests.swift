@@ -191,9 +191,13 @@ import Testing
                 fails 1 holdfast backup notes
                 [ "$(cat notes)" = text ]
                 grep -c in-the-pipe notes.new-*
-                for n in 1 2 3 4 5 6 7; do holdfast backup notes & commands+=($!); done
-                wait ${commands[@]} || true
-                [ $(ls notes.new-* | wc -l) = 8 ]
+
+                # Another command is saving a backup in the folder.
+                mkdir busy; exec 9<busy; flock 9
+                holdfast backup busy/file 9<&- & command=$!
+                await "grep -e '-> FLOCK .* $command ' /proc/locks"
+                echo text >busy/file; exec 9<&-
+                fails 1 wait $command
                 """
             )
         }
