@@ -1,18 +1,21 @@
-import DependencyEngine
-import HoldfastController
-import HoldfastLeases
-import HoldfastUtilities
-import HoldfastWire
+package import DependencyEngine
+package import HoldfastLeases
+package import HoldfastUtilities
+package import HoldfastWire
 
 /// This controller's side of a meeting with another cluster, whichever of the two has called; see `Succession`.
-struct Meetings: Sendable {
-    let identity: ControllerIdentity
-    let raft: any RaftService
-    let leases: Deferred<any LeaseService>
+package struct Meetings: Sendable {
+    package let identity: ControllerIdentity
+    package let raft: any RaftService
+    private let leases: Deferred<any LeaseService>
+
+    package init(identity: ControllerIdentity, raft: any RaftService, leases: Deferred<any LeaseService>) {
+        (self.identity, self.raft, self.leases) = (identity, raft, leases)
+    }
 
     /// Returns nil while this controller is catching up, and so cannot tell whether its cluster serves. A controller
     /// that has just started first waits for a leader.
-    func standing() async -> Standing? {
+    package func standing() async -> Standing? {
         if case .starting(let start) = self.raft.status.replica {
             try? await EngineClock.real.sleep(for: max(start + Succession.callInterval - .sinceBoot(), .zero))
         }
@@ -34,7 +37,7 @@ struct Meetings: Sendable {
 
     /// Carries out the effect that a meeting has on this controller.
     @discardableResult
-    func meet(_ other: Standing, as own: Standing) -> Standing.Effect {
+    package func meet(_ other: Standing, as own: Standing) -> Standing.Effect {
         let effect: Standing.Effect = own.effect(of: other)
         switch effect {
         case .unaffected: break
@@ -49,7 +52,7 @@ struct Meetings: Sendable {
     }
 
     /// Does not wait for the outcome. If the change is lost, the next call repeats it.
-    func propose(_ change: Restoration.Change) {
+    package func propose(_ change: Restoration.Change) {
         let operation = LeaseOperation(id: .random(), notAfter: .zero, command: .changeRestoration(change))
         self.leases.current?.perform(LeaseCall(operations: [operation], timeout: .seconds(5)) { _, _ in })
     }
@@ -57,7 +60,7 @@ struct Meetings: Sendable {
 
 extension Standing {
     /// Fails if the controller does not know the age of its cluster, or has a leader but an outdated replica.
-    init?(_ status: RaftStatus, _ state: borrowing LeaseState, members: [MemberAddress], now: Uptime) {
+    package init?(_ status: RaftStatus, _ state: borrowing LeaseState, members: [MemberAddress], now: Uptime) {
         guard state.cursorBase > 0 else { return nil }
         if case .current(let since) = status.replica {
             // Only the first entry that a new leader dates shows whether there was an outage before it.
