@@ -111,7 +111,8 @@ struct APIRouter: Sendable {
         } catch {
             var headers = HTTPHeaders()
             if case .refused(let refusal?) = error.code { headers.add(name: Refusal.header, value: refusal.rawValue) }
-            // A replaced controller of release 1.0.0-rc.3 makes no other call from which it could learn of this cluster.
+            // A replaced controller of release 1.0.0-rc.3 makes no other call from which it could learn of this
+            // cluster.
             if let base: UInt64 = self.services.raft.current?.read({
                 $0.closed?.needsOpening == true ? nil : $0.cursorBase
             }) {

@@ -122,7 +122,8 @@ extension EngineRunner {
         return Set(users.keys.map { nodes[$0].name })
     }
 
-    /// Keeps the jobs that need a request among these workers from running later, unless they have begun. Returns their names.
+    /// Keeps the jobs that need a request among these workers from running later, unless they have begun. Returns their
+    /// names.
     @discardableResult
     package func withdrawRequests(for names: [String]) -> [String] {
         let ids: [ManifoldID] = self.machine.pendingJobs(among: names.compactMap { self.machine.ids[$0] })

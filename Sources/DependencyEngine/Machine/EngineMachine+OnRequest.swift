@@ -11,7 +11,8 @@ extension EngineMachine {
         self.park(id)
     }
 
-    /// The jobs that need a request that are requested but have not begun, among these manifolds and those that they wait for.
+    /// The jobs that need a request that are requested but have not begun, among these manifolds and those that they
+    /// wait for.
     func pendingJobs(among ids: [ManifoldID]) -> [ManifoldID] {
         var (found, work): (Set<ManifoldID>, [ManifoldID]) = ([], ids)
         while let id = work.popLast() {

@@ -1,7 +1,8 @@
 import HoldfastUtilities
 
 /// The manifolds that wait because a direct or indirect provider is *unsettled*: it is starting, or will restart for
-/// optional inputs of its own. Without this wait, each restart would cause further ones, once for each level of the graph.
+/// optional inputs of its own. Without this wait, each restart would cause further ones, once for each level of the
+/// graph.
 struct Postponements: Sendable {
     /// The postponed manifolds, by the provider that they wait for.
     fileprivate var waiting: [ManifoldID: Set<ManifoldID>] = [:]

@@ -3,8 +3,8 @@ struct Replacements: Sendable {
     /// The installed manifolds that the latest reload has declared. The next reload replaces only these manifolds.
     var reloadedNames: Set<String> = []
     var pending = PendingReplacements()
-    /// The interchangeable members that were ready when a reload changed them. Each gets its pending replacement when it next stops, so
-    /// that the caller can restart them in turn.
+    /// The interchangeable members that were ready when a reload changed them. Each gets its pending replacement when
+    /// it next stops, so that the caller can restart them in turn.
     var postponed: Set<ManifoldID> = []
     /// Why workers that the latest change of the graph has removed did not stop cleanly, by their names.
     var failedRemovals: [String: String] = [:]

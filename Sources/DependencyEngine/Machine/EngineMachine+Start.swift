@@ -4,7 +4,8 @@ extension EngineMachine {
     /// Starts the manifold if its required inputs are ready and nothing else keeps it down. Does nothing otherwise.
     ///
     /// If an optional input is likely to be ready soon, the start is delayed by the settle window. If members of a
-    /// needed group are restarting, the start can be delayed by up to `longestWaitForMembers` more. See also `postponeStart`.
+    /// needed group are restarting, the start can be delayed by up to `longestWaitForMembers` more. See also
+    /// `postponeStart`.
     ///
     /// - Parameter hasSettled: Whether the manifold has already waited for the settle window.
     mutating func startIfPossible(_ id: ManifoldID, hasSettled: Bool = false) {

@@ -47,8 +47,8 @@ extension EngineMachine {
         self.endTenure(of: id)
     }
 
-    /// Determines the order in which the manifolds in `stopping.new`, and their stopping providers, must end. Then sends
-    /// the request to end to each of these workers that does not have to wait for another worker.
+    /// Determines the order in which the manifolds in `stopping.new`, and their stopping providers, must end. Then
+    /// sends the request to end to each of these workers that does not have to wait for another worker.
     ///
     /// Call this only after all `requestStop` calls for the current message. Otherwise, a provider could be asked to
     /// end before the engine has recorded that its dependent must stop first.

@@ -250,8 +250,8 @@ extension MachineNode {
 
     var endsWithPermit: Bool { if case .stopping(_, let stop) = self.state { stop.endsWithPermit } else { false } }
 
-    /// Whether the worker is stopped because it or the work under its permit has failed. A worker that has ended a batch
-    /// of work does not count as failed. It is recognized by its number of failures in a row, which is 0.
+    /// Whether the worker is stopped because it or the work under its permit has failed. A worker that has ended a
+    /// batch of work does not count as failed. It is recognized by its number of failures in a row, which is 0.
     var stopFollowsFailure: Bool {
         guard case .stopping(_, let stop) = self.state, !self.permit.hasSteppedDown else {
             return self.permit.hasSteppedDown

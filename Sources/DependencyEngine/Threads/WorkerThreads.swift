@@ -158,8 +158,8 @@ final class WorkerThreads: TaskExecutor {
         if hasBacklog { self.watchShare(of: worker) }
     }
 
-    /// Wakes no thread for the first jobs that `body` adds, until it returns. Otherwise a thread would end each short job
-    /// and fall asleep before the next one arrives. Only the engine's thread calls this, and `body` must not block.
+    /// Wakes no thread for the first jobs that `body` adds, until it returns. Otherwise a thread would end each short
+    /// job and fall asleep before the next one arrives. Only the engine's thread calls this, and `body` must not block.
     func inBatch(_ body: () -> Void) {
         self.state.withLock { $0.batching = .current }
         body()

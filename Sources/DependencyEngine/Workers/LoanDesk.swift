@@ -39,7 +39,8 @@ final class LoanDesk: Sendable {
         var requestCount: Int = 0
     }
 
-    /// One of so many loans goes through the engine. A loop of loans would otherwise never let other tasks use its thread.
+    /// One of so many loans goes through the engine. A loop of loans would otherwise never let other tasks use its
+    /// thread.
     private static let pauseInterval: Int = 128
 
     private let state = Locked(State())

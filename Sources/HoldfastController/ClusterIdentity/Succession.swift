@@ -41,13 +41,16 @@ package enum Succession {
 
         package var text: String? { try? String(decoding: JSONEncoder().encode(self), as: UTF8.self) }
 
-        /// Returns the standing if the controller has this model, and names one of the addresses at which the connection
-        /// has ended. Otherwise stale DNS could lead to another cluster.
+        /// Returns the standing if the controller has this model, and names one of the addresses at which the
+        /// connection has ended. Otherwise stale DNS could lead to another cluster.
         package func standing(model: String, at addresses: [String]) -> Standing? {
             guard self.model == model, addresses.contains(where: self.addresses.contains) else { return nil }
             if let standing: Standing = self.standing { return standing }
             // Release 1.0.0-rc.3 ignores the answer, so it neither closes nor shuts down.
-            var standing = Standing(cursorBase: self.cursorBase, members: [MemberAddress(id: 0, address: "an unknown address")])
+            var standing = Standing(
+                cursorBase: self.cursorBase,
+                members: [MemberAddress(id: 0, address: "an unknown address")]
+            )
             standing.isServing = true
             return standing
         }

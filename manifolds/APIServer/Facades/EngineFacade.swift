@@ -60,8 +60,8 @@ extension Facade.Method {
 }
 
 extension FacadeCall {
-    /// Throws unless the leader confirms the caller's account, which may have been removed while this controller was cut
-    /// off. A worker can still be resumed while those that would ask the leader are down.
+    /// Throws unless the leader confirms the caller's account, which may have been removed while this controller was
+    /// cut off. A worker can still be resumed while those that would ask the leader are down.
     fileprivate func confirmAccount(for method: EngineMethod) async throws(RPCFailure) {
         let services: APIServices = self.services
         let canAsk: Bool =
