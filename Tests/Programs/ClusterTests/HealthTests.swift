@@ -19,8 +19,9 @@ import Testing
         try await eventually {
             try await cluster.holdfast("status").output.contains("cannot serve, because \(problem)")
         }
-        _ = try await control.engine("Park", "lease-manager")
         _ = try await control.engine("Resume", "operation-hub")
+        try await cluster.leader()
+        _ = try await control.engine("Park", "lease-manager")
         try await eventually {
             try await cluster.holdfast("status").output.contains("yes, but its worker lease-manager is parked")
         }

@@ -309,7 +309,7 @@ extension TestCluster {
         await client.close()
         let file = "\(cluster.directory)/backup"
         for _ in 1...2 { try await cluster.succeed("backup", file) }
-        #expect(try await cluster.holdfast("backup", cluster.clientFile).errors.contains("is not a backup"))
+        #expect(try await cluster.holdfast("backup", cluster.clientFile).errors.contains("contains no readable backup"))
         #expect(try Data(contentsOf: URL(filePath: file)).count > 512 << 10)
         let later = try await cluster.claim("later", holder: "b")
         _ = try await cluster.terminate(1)
