@@ -67,9 +67,11 @@ extension ProgramEntry {
         guard let probe = try self.networkProbe(with: values), let port = probe.localAddress?.port else {
             return values
         }
-        // After a rename, the old program may still be stopping.
+        // After a rename, the old program may still be stopping. It is killed only when its stop timeout has
+        // passed, and closes its port some time after that.
+        let timeToKill: Duration = .seconds(5)
         let former: [Duration] = self.formerPorts.filter { $0.port == port && $0.worker != self.workerName }.map(\.time)
-        let end: Uptime = .sinceBoot() + (former.max() ?? .zero)
+        let end: Uptime = .sinceBoot() + (former.max().map { $0 + timeToKill } ?? .zero)
         while let problem = await probe.problemBeforeStart() {
             let others: [ProgramEntry] = programs.filter { $0.name != self.name }.flatMap(\.workers)
             if others.contains(where: { $0.probedPort == port }) { break }
