@@ -7,6 +7,7 @@ package enum Message: Hashable, Sendable {
     case appendEntriesResult(AppendEntriesResult)
     case installSnapshot(InstallSnapshot)
     case timeoutNow(TimeoutNow)
+    case control(ControlMessage)
 }
 
 extension Message {
@@ -19,6 +20,7 @@ extension Message {
         case .appendEntriesResult(let message): message.term
         case .installSnapshot(let message): message.term
         case .timeoutNow(let message): message.term
+        case .control(let message): message.term
         }
     }
 }
@@ -179,4 +181,21 @@ package struct TimeoutNow: Hashable, Sendable {
         self.lastIndex = lastIndex
         self.lastTerm = lastTerm
     }
+}
+
+/// A message that `Node` handles without libraft. Controllers understand it if they can read log entries of version 11.
+package struct ControlMessage: Hashable, Sendable {
+    /// The raw values continue the numbers that identify the other kinds of messages in their encoded form.
+    package enum Kind: UInt8, Sendable {
+        /// The leader asks whether the receiver knows of no later term.
+        case leaderCheck = 7
+        /// The answer to a `leaderCheck`, with the same term and tag. A node that knows a later term does not answer.
+        case leaderConfirmation = 8
+    }
+
+    package var kind: Kind
+    package var term: Term
+    package var tag: UInt64
+
+    package init(_ kind: Kind, term: Term, tag: UInt64 = 0) { (self.kind, self.term, self.tag) = (kind, term, tag) }
 }

@@ -71,6 +71,7 @@ extension Message {
         case .appendEntriesResult(let message): writer.write(Kind.appendEntriesResult.rawValue, message)
         case .installSnapshot(let message): writer.write(Kind.installSnapshot.rawValue, message)
         case .timeoutNow(let message): writer.write(Kind.timeoutNow.rawValue, message)
+        case .control(let message): writer.write(message.kind.rawValue, message)
         }
         guard writer.bytes.count <= limits.maximumBytes else {
             throw .tooLarge(bytes: writer.bytes.count, limit: limits.maximumBytes)
@@ -112,7 +113,9 @@ extension Message {
             self = .installSnapshot(message)
         case .timeoutNow:
             self = .timeoutNow(try reader.read(TimeoutNow(term: 0, lastIndex: 0, lastTerm: 0)))
-        case nil: throw .unknownKind(kind)
+        case nil:
+            guard let control = ControlMessage.Kind(rawValue: kind) else { throw .unknownKind(kind) }
+            self = .control(try reader.read(ControlMessage(control, term: 0)))
         }
         try reader.finish()
     }
@@ -128,7 +131,7 @@ extension Message {
             }
             return message.entries.reduce(64) { $0 + $1.payload.count + 12 }
         case .installSnapshot(let message): return message.snapshot.data.count + 64
-        case .requestVote, .requestVoteResult, .appendEntriesResult, .timeoutNow: return 64
+        case .requestVote, .requestVoteResult, .appendEntriesResult, .timeoutNow, .control: return 64
         }
     }
 }
@@ -247,5 +250,12 @@ extension TimeoutNow: CodedFields {
         try coder.code(&self.term)
         try coder.code(&self.lastIndex)
         try coder.code(&self.lastTerm)
+    }
+}
+
+extension ControlMessage: CodedFields {
+    mutating func code<Coder: FieldCoder>(with coder: inout Coder) throws(Coder.Failure) {
+        try coder.code(&self.term)
+        try coder.code(&self.tag)
     }
 }

@@ -25,6 +25,7 @@ extension Node {
             if let heartbeat = self.heartbeatThatSettlesChange(before: append) {
                 self.step(.receive(.appendEntries(heartbeat), from: server), now: now)
             }
+        case .control(let control): return self.received(control, from: peer)
         default: break
         }
         self.step(.receive(message, from: server), now: now)
@@ -278,7 +279,7 @@ extension Node {
         case .installSnapshot(let install): self.send(install, to: peer, now: now)
         case .requestVote(let request): self.send(request, to: peer)
         case .requestVoteResult(let result): self.send(result, to: peer)
-        case .appendEntriesResult, .timeoutNow: self.actions.append(.send(message, to: peer))
+        case .appendEntriesResult, .timeoutNow, .control: self.actions.append(.send(message, to: peer))
         }
     }
 

@@ -159,7 +159,7 @@ extension Message {
         switch self {
         case .installSnapshot(let install): install.snapshot.data.isEmpty
         case .appendEntries(let append): append.entries.contains { $0.kind == .command && $0.payload.isEmpty }
-        case .requestVote, .requestVoteResult, .appendEntriesResult, .timeoutNow: false
+        case .requestVote, .requestVoteResult, .appendEntriesResult, .timeoutNow, .control: false
         }
     }
 }

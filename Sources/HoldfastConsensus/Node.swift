@@ -33,6 +33,7 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
     /// The commands that this node has added to the log as the leader, but has not applied yet. `index` is the position
     /// of the command in the log, and `tag` is the tag of the event `propose`. The elements are ordered by index.
     var proposals: Deque<(index: LogIndex, tag: UInt64)> = []
+    var leaderChecks: LeaderChecks = .init()
     var snapshotTransfers = SnapshotTransfers()
     /// The last entry that this leader has sent to each peer since that peer's last rejection.
     var sentIndexes: [ServerID: LogIndex] = [:]
@@ -160,6 +161,7 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
         case .timeout:
             self.runTimer(now: now)
             self.announceCommit(now: now)
+            self.sendLeaderCheck()
         case .voteSaved: self.voteSaved(now: now)
         case .peerStopped(let peer): self.peerStopped(peer, now: now)
         case .received(let message, let from):
@@ -171,6 +173,7 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
         case .written(let ticket): self.written(ticket, now: now)
         case .writeFailed(let reason): self.halt("Writing the Raft log failed: \(reason)")
         case .propose(let payload, let tag): self.propose(payload, tag: tag, now: now)
+        case .checkLeadership(let tag): self.checkLeadership(tag: tag)
         case .changeMembers(let change, let tag): self.changeMembers(change, tag: tag, now: now)
         case .transferLeadership(let target): self.transferRequested(to: target, now: now)
         case .drain:
@@ -243,10 +246,13 @@ extension Node {
         self.actions.append(.halt(NodeHalt(reason, isRetryable: isRetryable)))
     }
 
-    /// Reports the outcome of all pending proposals as unknown.
+    /// Reports the outcome of all pending proposals as unknown, and ends the checks of the leadership.
     mutating func failProposals() {
         for proposal in self.proposals { self.actions.append(.proposalFailed(tag: proposal.tag, .unknown)) }
         self.proposals.removeAll()
+        for tag in exchange(&self.leaderChecks, with: LeaderChecks()).pending {
+            self.actions.append(.proposalFailed(tag: tag, .notLeader(nil)))
+        }
         if let change = self.pendingChange.take() { self.actions.append(.changeEnded(tag: change.tag, .unknown)) }
     }
 

@@ -18,6 +18,9 @@ package enum NodeEvent: Sendable {
     /// Append a command to the log. The driver chooses the tag. The node later returns exactly one action with the same
     /// tag, either `applied` or `proposalFailed`. Only a node that has already halted returns none.
     case propose([UInt8], tag: UInt64)
+    /// Ask a majority whether this node still leads. The node answers as for `propose`, but with `leadershipConfirmed`
+    /// instead of `applied`. Each tag must be larger than the previous one.
+    case checkLeadership(tag: UInt64)
     /// Add or remove a controller. The node later returns exactly one `changeEnded` with the same tag, unless it has
     /// halted.
     case changeMembers(MemberChange, tag: UInt64)
@@ -66,7 +69,9 @@ package enum NodeAction<Output: Sendable>: Sendable {
     /// The replicated state machine has applied the command at `index`. If this node proposed the command and has been
     /// the leader since then, `tag` is the tag of the event `propose`. Otherwise `tag` is nil.
     case applied(index: LogIndex, tag: UInt64?, Output)
-    /// A proposal has failed, or its outcome is unknown.
+    /// A check of the leadership has succeeded. No entry after `index` was committed before the check began.
+    case leadershipConfirmed(tag: UInt64, index: LogIndex)
+    /// A proposal or a check of the leadership has failed, or the outcome of a proposal is unknown.
     case proposalFailed(tag: UInt64, ProposalFailure)
     /// The change of the members with this tag has ended. The second value is nil if the change was applied, and
     /// otherwise the reason for the failure.

@@ -65,13 +65,11 @@ extension RaftShell {
     private static var date: UInt64 { UInt64(max(Date().timeIntervalSince1970, 0) * 1_000) }
 
     private func propose(_ proposal: Proposer.Proposal) {
-        let entry = proposal.batch.encoded()
-        self.parts.meter.proposed(
-            operations: proposal.batch.operations.count,
-            reads: proposal.reads,
-            bytes: entry.count
-        )
-        self.handle(.propose(entry, tag: proposal.tag))
+        let event: NodeEvent = proposal.event
+        if case .propose(let entry, _) = event, let batch = proposal.batch {
+            self.parts.meter.proposed(operations: batch.operations.count, reads: proposal.reads, bytes: entry.count)
+        }
+        self.handle(event)
     }
 
     /// Publishes the events of an applied log entry, and replies to the callers that wait for it.

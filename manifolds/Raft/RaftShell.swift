@@ -268,6 +268,7 @@ final class RaftShell {
         case .write(let write, let ticket): self.parts.disk.write(write, ticket)
         case .send(let message, let peer): self.send(message, to: peer)
         case .applied(let index, let tag, let output): self.applied(index, tag, output)
+        case .leadershipConfirmed(let tag, let index): self.proposer.confirmed(tag, index: index).flush()
         case .proposalFailed(let tag, let failure):
             self.proposer.failed(tag, failure, members: self.node.configuration).flush()
         case .changeEnded(let tag, let failure):

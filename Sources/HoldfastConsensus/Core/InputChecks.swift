@@ -57,6 +57,7 @@ extension RaftCore {
             else { throw bad("a snapshot of a cluster with other voters") }
         case .timeoutNow(let message):
             try check(index: message.lastIndex, term: message.lastTerm, before: message.term + 1)
+        case .control: throw bad("a message that is not for libraft")
         }
     }
 

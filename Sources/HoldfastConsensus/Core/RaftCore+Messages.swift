@@ -15,7 +15,7 @@ extension RaftCore {
         switch message {
         case .appendEntries(let append): update = try self.append(try self.corrected(append), from: sender)
         case .installSnapshot(let install): update = try self.install(install, from: sender)
-        case .requestVote, .requestVoteResult, .appendEntriesResult, .timeoutNow:
+        case .requestVote, .requestVoteResult, .appendEntriesResult, .timeoutNow, .control:
             var incoming = self.incoming(message, from: sender)
             var step = raft_update()
             try self.check(self.run(&incoming, &step), doing: "handling a message")
@@ -135,6 +135,7 @@ extension RaftCore {
             incoming.timeout_now.term = message.term
             incoming.timeout_now.last_log_index = message.lastIndex
             incoming.timeout_now.last_log_term = message.lastTerm
+        case .control: preconditionFailure("`check` rejects control messages")
         }
         return incoming
     }

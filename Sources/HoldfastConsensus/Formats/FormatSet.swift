@@ -20,6 +20,9 @@ package struct FormatSet: Sendable, Hashable, Comparable {
     package static let oldest: FormatSet = Self.all[0]
     package static let newest: FormatSet = Self.all[Self.all.count - 1]
 
+    /// Whether the cluster writes a log entry only for a reason, and its controllers understand `ControlMessage`.
+    package var allowsSilence: Bool { self.logEntry >= 11 }
+
     package static func < (left: FormatSet, right: FormatSet) -> Bool { left.logEntry < right.logEntry }
 
     package static func of(logEntry: UInt8) -> FormatSet { Self.all.last { $0.logEntry <= logEntry } ?? .oldest }

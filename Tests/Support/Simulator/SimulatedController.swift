@@ -21,6 +21,8 @@ final class SimulatedController {
         /// The outcome of a linearizable read, which a controller makes to catch up with the leader when its state is
         /// too old to check a client's operation. The controller then checks the operation again.
         case afterRead(ClientOperation, OperationOutcome)
+        /// The outcome of a client's read. The entries up to `committed` were committed when the read began.
+        case toReader(committed: LogIndex, OperationOutcome)
     }
 
     let index: Int
@@ -28,6 +30,8 @@ final class SimulatedController {
     var clock: SimulatedClock
     /// How far the clock has jumped ahead in total, in milliseconds. Only global time is affected.
     var clockJumps: UInt64 = 0
+    /// The process is suspended until this time. Its events wait, but its clock runs.
+    var pausedUntil: UInt64 = 0
     var disk: SimulatedDisk
     /// The running node, or nil while the controller is down.
     var node: Node<SimulatedLeaseMachine>?

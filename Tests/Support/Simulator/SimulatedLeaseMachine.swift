@@ -66,7 +66,8 @@ extension SimulatedLeaseMachine {
         case .expirePinned: try self.unpinExpired(batch.clock)
         case .forgetVote, .reportEarly, .hastyClock, .carelessHolder, .ignoreSessionVersion, .hurriedNever,
             .laggingClock, .failingProposals, .omitInstance, .forgetRelease, .claimWholeDuration, .keepController,
-            .omitPings, .omitResolves, .omitConfirmations, .trustReplica, .ignoreDamage, .hastyUpgrade:
+            .omitPings, .omitResolves, .omitConfirmations, .trustReplica, .ignoreDamage, .hastyUpgrade,
+            .omitLeaderChecks:
             break
         }
         return try self.state.apply(entry: batch.encoded())

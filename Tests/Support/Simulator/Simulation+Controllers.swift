@@ -73,6 +73,9 @@ extension Simulation {
             case .write(let write, let ticket): try self.write(write, ticket, controller)
             case .send(let message, let peer): try self.send(message, from: controller, to: peer)
             case .applied(let index, let tag, let output): try self.applied(index, tag, output, controller)
+            case .leadershipConfirmed(let tag, let index):
+                self.report.totals[.readsWithoutEntry] += 1
+                controller.proposer.confirmed(tag, index: index).flush()
             case .proposalFailed(let tag, let failure): self.failed(tag, failure, controller)
             case .changeEnded, .peerLostEntries: break
             case .statusChanged(let status): self.statusChanged(status, controller)

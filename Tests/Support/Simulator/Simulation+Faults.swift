@@ -115,6 +115,10 @@ extension Simulation {
             self.report.totals[.hungDisks] += 1
             let controller = self.random.choose(self.controllers + [self.leader].compactMap { $0 })
             controller.hungUntil = min(self.now + self.random.pick(1_000...20_000), self.healAt)
+        case 28..<36:
+            self.report.totals[.pauses] += 1
+            let controller = self.random.choose(self.controllers + [self.leader].compactMap { $0 })
+            controller.pausedUntil = min(self.now + self.random.pick(100...6_000), self.healAt)
         default: break
         }
     }

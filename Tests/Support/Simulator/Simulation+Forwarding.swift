@@ -45,7 +45,7 @@ extension Simulation {
     /// Whether the controller's state is so outdated that the operation's deadline (`notAfter`) seems too far in the
     /// future. The simulated clients always choose valid deadlines.
     private func seemsInvalid(_ operation: LeaseOperation, to controller: SimulatedController) -> Bool {
-        (controller.node?.machine.state.globalTime).map { operation.notAfter > $0.horizon } ?? false
+        (controller.node?.machine.state.globalTime).map { $0 > .zero && operation.notAfter > $0.horizon } ?? false
     }
 
     private func continueAfterRead(
@@ -60,6 +60,30 @@ extension Simulation {
             throw Violation("\(controller.server.id) has refused a valid time limit")
         }
         self.queue.schedule(.request(controller.index, sent), at: self.now)
+    }
+
+    /// Sends a linearizable read to a random controller, and schedules the next one.
+    func sendRead() {
+        guard self.now < self.quietAt - 2_000 else { return }
+        self.queue.schedule(.read(self.randomMember()), at: self.now)
+        self.queue.schedule(.sendRead, at: self.now + self.random.pick(10...300))
+    }
+
+    func read(at controller: SimulatedController) throws(Violation) {
+        let (deliveries, committed) = (controller.deliveries, self.consensus.commitIndex)
+        let call = LeaseCall(operations: [], timeout: .seconds(1)) { _, outcomes in
+            deliveries.withLock { $0.append(.toReader(committed: committed, outcomes[0])) }
+        }
+        try self.add(call, to: controller)
+    }
+
+    /// Throws if a read may miss a change that was complete when the read began.
+    private func checkRead(upTo index: LogIndex, committed: LogIndex) throws(Violation) {
+        self.report.totals[.reads] += 1
+        guard let missed = stride(from: committed, to: index, by: -1).first(where: { self.outputs[$0] != nil }) else {
+            return
+        }
+        throw Violation("a stale read has seen the entries up to \(index), but not the committed entry \(missed)")
     }
 
     /// Simulates one of two accounts that try to overload the cluster, by sending a burst of claims or extensions. The
@@ -202,6 +226,8 @@ extension Simulation {
                 controller.missingOutcomes[response.id] = missing > 0 ? missing : nil
                 self.respond(response, from: controller, to: follower)
             case .toClient(let sent, let outcome): self.answer(sent, outcome, controller)
+            case .toReader(let committed, let outcome):
+                if case .applied(_, let index) = outcome { try self.checkRead(upTo: index, committed: committed) }
             case .afterRead(let sent, let outcome): try self.continueAfterRead(sent, outcome, controller)
             }
         }

@@ -81,14 +81,17 @@ extension Simulation {
 
     private func propose(_ proposal: Proposer.Proposal?, _ controller: SimulatedController) throws(Violation) {
         guard var proposal else { return }
-        proposal.batch.durationPercent = max(proposal.batch.durationPercent, self.faults.durationPercent)
+        let percent = max(proposal.batch?.durationPercent ?? 100, self.faults.durationPercent)
+        proposal.batch?.durationPercent = percent
         switch self.options.sabotage {
         case .failingProposals where self.now > self.healAt: return self.failed(proposal.tag, .draining, controller)
         case .laggingClock where self.now > self.healAt:
-            proposal.batch.clock = (controller.node?.machine.state.globalTime ?? .zero).advanced(byMilliseconds: 1)
+            proposal.batch?.clock = (controller.node?.machine.state.globalTime ?? .zero).advanced(byMilliseconds: 1)
+        case .omitLeaderChecks where proposal.batch == nil:
+            return controller.proposer.confirmed(proposal.tag, index: controller.lastApplied).flush()
         default: break
         }
-        try self.drive(controller, .propose(proposal.batch.encoded(), tag: proposal.tag))
+        try self.drive(controller, proposal.event)
     }
 
     /// Returns the current time of the controller's own clock. A leader computes global time from it.

@@ -31,11 +31,25 @@ package final class Simulation {
         case heal
         case request(Int, SimulatedController.ClientOperation)
         case flood
+        case sendRead
+        case read(Int)
         case leaseRequest(LeaseRequest, from: Int, to: Int)
         case leaseResponse(LeaseResponse, from: Int, to: Int)
         case reply(Int, OperationID, Reply)
         case client(Int, wake: Int)
         case program(Int, SimulatedProgram.Event)
+
+        /// The index of the controller whose process handles the event.
+        var controller: Int? {
+            switch self {
+            case .timer(let index, _), .deliver(_, _, let index), .diskDone(let index, _, _), .node(let index, _, _),
+                .encoded(let index, _, _, _), .snapshotEnded(let index, _, _, _), .tick(let index, _),
+                .deadline(let index, _), .request(let index, _), .read(let index), .leaseRequest(_, _, let index),
+                .leaseResponse(_, _, let index):
+                index
+            default: nil
+            }
+        }
     }
 
     /// The reply of a controller to an operation that a client has sent.
@@ -202,6 +216,7 @@ package final class Simulation {
         if self.options.runsPrograms { self.startPrograms() }
         if !self.options.isCalm { self.queue.schedule(.changeFaults, at: self.random.pick(500...2000)) }
         if !self.options.isCalm, self.random.chance(permille: 300) { self.queue.schedule(.flood, at: 1_000) }
+        self.queue.schedule(.sendRead, at: 1_000)
         if self.options.changesMembers { self.queue.schedule(.changeMembers, at: 1_000) }
         self.queue.schedule(.heal, at: self.options.isCalm ? self.quietAt : self.healAt)
         while let (time, event) = self.queue.next(until: self.endAt) {
@@ -214,6 +229,11 @@ package final class Simulation {
     }
 
     private func handle(_ event: Event) throws(Violation) {
+        if let index = event.controller, index < self.controllers.count, self.now < self.controllers[index].pausedUntil
+        {
+            // A process that continues finds its sockets and timers ready, and handles them in any order.
+            return self.queue.schedule(event, at: self.controllers[index].pausedUntil + self.random.pick(0...2))
+        }
         switch event {
         case .timer(let index, let startCount):
             if let controller = self.running(index, startCount) { try self.timer(controller) }
@@ -247,6 +267,8 @@ package final class Simulation {
         case .changeMembers: try self.changeMembers()
         case .heal: self.heal()
         case .flood: try self.flood()
+        case .sendRead: self.sendRead()
+        case .read(let index): try self.read(at: self.controllers[index])
         case .leaseRequest(let request, let from, let to):
             try self.receive(request, from: from, at: self.controllers[to])
         case .leaseResponse(let response, let from, let to):

@@ -95,6 +95,8 @@ package enum Sabotage: String, CaseIterable, Sendable {
     case trustReplica = "trust-replica"
     /// The leader switches to the new formats while a member of the previous release is down.
     case hastyUpgrade = "hasty-upgrade"
+    /// A leader answers reads without asking whether it still leads.
+    case omitLeaderChecks = "omit-leader-checks"
 }
 
 /// The error that a check throws when a guarantee is violated.
@@ -132,6 +134,9 @@ package struct SimulationTotals: Sendable, Hashable {
         case diskFailures = "disk failures"
         case hungDisks = "hung disks"
         case clockJumps = "jumps of the clock"
+        case pauses = "pauses of controllers"
+        case reads
+        case readsWithoutEntry = "checks of the leadership"
         case slowPeriods = "periods with slow disks or links"
         case partitions, snapshots, installs, transfers, grants, expiries, revokes
         case grantsToCandidates = "grants to candidates"

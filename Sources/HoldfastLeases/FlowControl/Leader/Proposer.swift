@@ -8,9 +8,14 @@ package struct Proposer: Sendable {
     /// A log entry to pass to Raft, which returns `tag` together with the result.
     package struct Proposal: Sendable {
         package let tag: UInt64
-        package var batch: LeaseBatch
+        /// Nil if there are only reads. Raft then checks the leadership instead of adding an entry.
+        package var batch: LeaseBatch?
         /// The number of reads that wait for this entry. They take no space in it.
         package let reads: Int
+
+        package var event: NodeEvent {
+            self.batch.map { .propose($0.encoded(), tag: self.tag) } ?? .checkLeadership(tag: self.tag)
+        }
     }
 
     /// Computes the global time. Nil unless this controller serves as the leader.
@@ -28,6 +33,8 @@ package struct Proposer: Sendable {
     private var lastReading = Duration.zero
     private var term: UInt64 = 0
     private var pipeline = Pipeline()
+    /// The reads that wait for a check of the leadership, by its tag.
+    private var reads: [UInt64: [Submission]] = [:]
     private var lastTag: UInt64 = 0
 
     /// - Parameters:
@@ -97,7 +104,13 @@ package struct Proposer: Sendable {
     package mutating func propose(_ waiting: SubmissionBatch, now: Duration, date: UInt64) -> Proposal? {
         self.readClock(now: now)
         guard let clock = self.clock else { preconditionFailure("only a leader takes submissions from the queue") }
-        return waiting.submissions.isEmpty ? nil : self.add(waiting, clock: clock, now: now, date: date)
+        guard !waiting.submissions.isEmpty else { return nil }
+        guard self.formats.allowsSilence, waiting.submissions.allSatisfy({ $0.operation == nil }) else {
+            return self.add(waiting, clock: clock, now: now, date: date)
+        }
+        self.lastTag += 1
+        self.reads[self.lastTag] = waiting.submissions
+        return Proposal(tag: self.lastTag, batch: nil, reads: waiting.submissions.count)
     }
 
     /// Returns a log entry without operations. Applying it advances global time, so that leases expire. Returns nil
@@ -124,6 +137,11 @@ package struct Proposer: Sendable {
     /// Ends a proposal that was applied, and returns the submissions that wait for its results.
     package mutating func applied(_ tag: UInt64) -> Pipeline.Entry? { self.pipeline.remove(tag) }
 
+    /// Ends a successful check of the leadership, and returns the replies to its reads.
+    package mutating func confirmed(_ tag: UInt64, index: LogIndex) -> ReplyBatcher {
+        ReplyBatcher(.applied(nil, index: index), to: self.reads.removeValue(forKey: tag) ?? [])
+    }
+
     /// Ends a proposal that has failed or whose outcome is unknown, and returns the replies to its callers.
     package mutating func failed(_ tag: UInt64, _ failure: ProposalFailure, members: ClusterConfiguration)
         -> ReplyBatcher
@@ -135,14 +153,18 @@ package struct Proposer: Sendable {
             case .draining: .rejected(Rejection(.stopping))
             case .unknown: .unknown(Rejection(.tryAgain))
             }
-        return ReplyBatcher(outcome, to: self.pipeline.remove(tag)?.submissions ?? [])
+        return ReplyBatcher(
+            outcome,
+            to: self.pipeline.remove(tag)?.submissions ?? self.reads.removeValue(forKey: tag) ?? []
+        )
     }
 
     /// Ends all proposals because Raft stops, and returns the replies to their callers. Another leader may still commit
     /// the entries.
     package mutating func stop() -> ReplyBatcher {
         self.clock = nil
-        return ReplyBatcher(.unknown(Rejection(.stopping)), to: self.pipeline.removeAll())
+        let reads: [Submission] = exchange(&self.reads, with: [:]).values.flatMap(\.self)
+        return ReplyBatcher(.unknown(Rejection(.stopping)), to: self.pipeline.removeAll() + reads)
     }
 }
 

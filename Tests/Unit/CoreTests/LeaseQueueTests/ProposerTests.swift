@@ -70,7 +70,7 @@ import Testing
         for (readable, expected) in rounds {
             self.proposer.chooseFormats(inUse: .oldest, readable: readable)
             let proposal = self.proposer.tick(now: .zero, date: 0)
-            #expect(proposal?.batch.version == expected.logEntry)
+            #expect(proposal?.batch?.version == expected.logEntry)
             _ = self.proposer.applied(try #require(proposal).tag)
         }
         // The entry that switches can be lost with the leadership, so a later term begins with the state's formats.
@@ -86,7 +86,7 @@ import Testing
         self.setLeader(1, term: 2, now: .seconds(10))
         for (now, expected) in [(12_000, 2_000), (14_001, 2_000), (15_001, 3_000), (99_000, 3_000), (99_500, 3_500)] {
             let proposal = self.proposer.tick(now: .milliseconds(now), date: 0)
-            #expect(proposal?.batch.clock.milliseconds == UInt64(expected))
+            #expect(proposal?.batch?.clock.milliseconds == UInt64(expected))
             _ = self.proposer.applied(try #require(proposal).tag)
         }
     }
@@ -98,6 +98,6 @@ import Testing
         for second in 1...9 { self.proposer.readClock(now: .seconds(second)) }
         _ = self.proposer.applied(try #require(first).tag)
         let next = self.proposer.tick(now: .seconds(10), date: 0)
-        #expect(next?.batch.clock.milliseconds == 10_000)
+        #expect(next?.batch?.clock.milliseconds == 10_000)
     }
 }

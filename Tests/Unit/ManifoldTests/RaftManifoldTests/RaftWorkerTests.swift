@@ -51,7 +51,7 @@ import Testing
         try await cluster.close()
     }
 
-    @Test("the statistics count entries, operations and reads, and contain durations and the silence of each peer")
+    @Test("the statistics count entries and operations, and contain durations and the silence of each peer")
     func statistics() async throws {
         let cluster = try await TestCluster.start(3)
         let leader = try await cluster.leader()
@@ -60,8 +60,8 @@ import Testing
         _ = await leader.operations.perform(nil)
         let after = leader.raft.statistics
         #expect(after.proposedOperations - before.proposedOperations == 5)
-        #expect(after.proposedReads - before.proposedReads == 1)
-        #expect(after.proposedEntries - before.proposedEntries == 6)
+        #expect(after.proposedReads == before.proposedReads, "a read alone needs no entry")
+        #expect(after.proposedEntries - before.proposedEntries == 5)
         #expect(after.grants.total == 5)
         #expect(after.heldLeases[.lease] == 5)
         #expect(after.storedResults == 5)
