@@ -191,6 +191,8 @@ package struct ControlMessage: Hashable, Sendable {
         case leaderCheck = 7
         /// The answer to a `leaderCheck`, with the same term and tag. A node that knows a later term does not answer.
         case leaderConfirmation = 8
+        /// A follower asks the leader for a new log entry.
+        case entryRequest = 9
     }
 
     package var kind: Kind

@@ -37,6 +37,7 @@ extension Node {
         case .leaderConfirmation where message.term == self.leadership?.term:
             self.leaderChecks.confirmed[peer] = max(self.leaderChecks.confirmed[peer] ?? 0, message.tag)
             self.finishLeaderChecks()
+        case .entryRequest: self.actions.append(.entryRequested)
         default: break
         }
     }

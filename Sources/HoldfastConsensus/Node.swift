@@ -174,6 +174,9 @@ package struct Node<Machine: ReplicatedStateMachine>: ~Copyable {
         case .writeFailed(let reason): self.halt("Writing the Raft log failed: \(reason)")
         case .propose(let payload, let tag): self.propose(payload, tag: tag, now: now)
         case .checkLeadership(let tag): self.checkLeadership(tag: tag)
+        case .requestEntry:
+            guard let leader: ServerID = self.core.leader else { break }
+            self.actions.append(.send(.control(.init(.entryRequest, term: self.core.term)), to: leader))
         case .changeMembers(let change, let tag): self.changeMembers(change, tag: tag, now: now)
         case .transferLeadership(let target): self.transferRequested(to: target, now: now)
         case .drain:

@@ -21,6 +21,8 @@ package enum NodeEvent: Sendable {
     /// Ask a majority whether this node still leads. The node answers as for `propose`, but with `leadershipConfirmed`
     /// instead of `applied`. Each tag must be larger than the previous one.
     case checkLeadership(tag: UInt64)
+    /// Ask the leader for a new entry. The request can be lost.
+    case requestEntry
     /// Add or remove a controller. The node later returns exactly one `changeEnded` with the same tag, unless it has
     /// halted.
     case changeMembers(MemberChange, tag: UInt64)
@@ -71,6 +73,8 @@ package enum NodeAction<Output: Sendable>: Sendable {
     case applied(index: LogIndex, tag: UInt64?, Output)
     /// A check of the leadership has succeeded. No entry after `index` was committed before the check began.
     case leadershipConfirmed(tag: UInt64, index: LogIndex)
+    /// A peer has got the event `requestEntry`.
+    case entryRequested
     /// A proposal or a check of the leadership has failed, or the outcome of a proposal is unknown.
     case proposalFailed(tag: UInt64, ProposalFailure)
     /// The change of the members with this tag has ended. The second value is nil if the change was applied, and

@@ -34,32 +34,3 @@ package struct GlobalTime: Hashable, Comparable, Sendable {
         later.milliseconds > self.milliseconds ? later.milliseconds - self.milliseconds : 0
     }
 }
-
-/// Computes global time on the leader. It stores the global time at which the controller began to work as the leader,
-/// and adds the time that has passed since then on the controller's own clock.
-package struct ClockBase: Hashable, Sendable {
-    private let globalTime: GlobalTime
-    private var start: Duration
-
-    /// Starts to compute global time on a controller that has become the leader.
-    ///
-    /// - Parameters:
-    ///   - globalTime: the global time of the controller's lease state, after this state has applied all log entries of
-    ///     earlier leaders.
-    ///   - now: the current time of the controller's own clock. This clock can start at any value, but it must never go
-    ///     back.
-    package init(globalTime: GlobalTime, now: Duration) {
-        self.globalTime = globalTime
-        self.start = now
-    }
-
-    /// Leaves a period of the controller's clock out of global time.
-    package mutating func skip(_ gap: Duration) { self.start += gap }
-
-    /// Returns the global time to write into a log entry that is proposed at `now`, a time of the controller's own
-    /// clock. The result is rounded down to whole milliseconds.
-    package func globalTime(at now: Duration) -> GlobalTime {
-        let passed = UInt64(clamping: (now - self.start).wholeMilliseconds)
-        return self.globalTime.advanced(byMilliseconds: passed)
-    }
-}

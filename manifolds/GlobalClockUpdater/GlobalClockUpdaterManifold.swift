@@ -13,18 +13,12 @@ extension Manifold {
     }
 }
 
-/// Asks Raft for a new log entry every second, and whenever a lease is due to expire. Global time advances only through
-/// log entries.
-///
-/// The Raft worker ignores a request while another log entry is in flight, because that entry also advances the global
-/// time.
+/// Asks Raft for a log entry at `LeaseState.nextEntry`, for example when a lease is due to expire. Only log entries end
+/// leases.
 struct GlobalClockUpdaterWorker: Worker {
-    /// The longest time between two requests. Without other log entries, global time stands still between two requests.
-    /// So the remaining time that a controller shows for a lease can be too long by up to this interval.
+    /// The longest time between two requests. An operation can make the next entry due earlier than it was.
     static let interval = Duration.seconds(1)
-    /// The shortest time between two requests. Until Raft has applied the requested log entry, `nextExpiry` still
-    /// returns the expiry that caused the request. Without this limit, the worker would request log entries without a
-    /// pause during this time.
+    /// The pause after a request for an entry that is due. Raft needs some time to apply it.
     static let shortestInterval = Duration.milliseconds(50)
 
     let raft: any RaftService
@@ -33,23 +27,11 @@ struct GlobalClockUpdaterWorker: Worker {
     func run(_ context: WorkerContext) async throws {
         try await context.untilStopped {
             while true {
+                let remaining: UInt64 = self.raft.read { $0.currentTime.milliseconds(until: $0.nextEntry) }
                 self.raft.tickClock()
-                let requested = self.clock.now
-                try await self.clock.sleep(until: requested + Self.shortestInterval)
-                let next = min(requested + Self.interval, self.nextExpiry())
-                if next > self.clock.now { try await self.clock.sleep(until: next) }
+                let pause: Duration = remaining == 0 ? Self.shortestInterval : .milliseconds(remaining)
+                try await self.clock.sleep(until: self.clock.now + min(pause, Self.interval))
             }
         }
-    }
-
-    /// Returns the time at which the next lease expires, on this machine's clock. The result is never later than one
-    /// `interval` from now.
-    private func nextExpiry() -> Uptime {
-        let remaining = self.raft.read { state -> UInt64? in
-            // Add one millisecond, because global time is rounded down to whole milliseconds. The requested log entry
-            // could otherwise get a time just before the expiry, and the lease would not expire yet.
-            state.nextExpiry.map { state.globalTime.milliseconds(until: $0) + 1 }
-        }
-        return self.clock.now + min(Self.interval, .milliseconds(remaining.map { Int64(clamping: $0) } ?? .max))
     }
 }

@@ -102,7 +102,9 @@ enum RaftMetrics {
             build.family("lease_slack_seconds", .histogram, "The time that leases had left when they were extended.") {
                 [MetricSample(distribution: $0.extensionSlack)]
             },
-            build.seconds("clock_lag_seconds", "The lag of global time.") { $0.clockLagSeconds },
+            build.seconds("clock_lag_seconds", "How long a log entry that advances global time is overdue.") {
+                $0.clockLagSeconds
+            },
             build.seconds("clock_lag_max_seconds", "The greatest lag of global time while this leader was serving.") {
                 $0.worstClockLagSeconds
             },

@@ -21,11 +21,20 @@ final class LeaseReplica: Sendable {
     /// the time is not being measured.
     private let longestApply = Atomic<Int64>(-1)
 
+    /// A copy of `Proposer.clock`.
+    let clock: Locked<GlobalClock> = .init(GlobalClock())
+
     /// The global time after the last applied log entry. Reading it does not acquire the lock.
     var globalTime: GlobalTime { GlobalTime(milliseconds: self.milliseconds.load(ordering: .acquiring)) }
 
+    var currentTime: GlobalTime { max(self.globalTime, self.clock.withLock { $0 }.time(at: .sinceBoot())) }
+
     func read<Value>(_ body: (borrowing LeaseState) throws -> Value) rethrows -> Value {
-        try self.state.withLock { try body($0) }
+        let now: GlobalTime = self.currentTime
+        return try self.state.withLock { state in
+            state.estimatedTime = now
+            return try body(state)
+        }
     }
 
     /// Applies a log entry; see `LeaseState.apply`. Call this only on Raft's event loop.
@@ -79,10 +88,6 @@ struct LeaseMachine: ReplicatedStateMachine {
         var results: [OperationResult] = []
         var events: [LeaseEvent]
         var revoking: [LeaseKey] = []
-        /// The global time before the log entry was applied.
-        var timeBefore: GlobalTime
-        /// The global time after the log entry was applied.
-        var timeAfter: GlobalTime
         /// A copy of the state, from which a digest (a hash for comparing replicas) is computed. It is set only for the
         /// first log entry in each `digestInterval`, so that all replicas hash the state at the same entry.
         var stateToCompare: FrozenState?
@@ -105,11 +110,11 @@ struct LeaseMachine: ReplicatedStateMachine {
             var output = Output(
                 results: results,
                 events: events,
-                revoking: self.replica.read { $0.newlyRevoking },
-                timeBefore: timeBefore,
-                timeAfter: self.replica.globalTime
+                revoking: self.replica.read { $0.newlyRevoking }
             )
-            if output.timeAfter.milliseconds / Self.digestInterval > timeBefore.milliseconds / Self.digestInterval {
+            if self.replica.globalTime.milliseconds / Self.digestInterval > timeBefore.milliseconds
+                / Self.digestInterval
+            {
                 output.stateToCompare = self.frozen
             }
             return output

@@ -31,7 +31,7 @@ final class RaftAccess: RaftService {
 
     var status: RaftStatus { self.statusFeed.current }
     var statistics: RaftStatistics { self.meter.statistics(self.status, self.replica, now: .sinceBoot()) }
-    var globalTime: GlobalTime { self.replica.globalTime }
+    var globalTime: GlobalTime { self.replica.currentTime }
     func statusChanges() -> AsyncStream<RaftStatus> { self.statusFeed.changes() }
     func events(handleDirectly: @escaping @Sendable (LeaseEvents) -> Bool) -> AsyncStream<LeaseEvents> {
         self.eventBroadcaster.events(handleDirectly: handleDirectly)

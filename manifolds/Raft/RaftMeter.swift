@@ -9,10 +9,6 @@ import HoldfastUtilities
 final class RaftMeter: Sendable {
     private struct State {
         var statistics: RaftStatistics
-        /// Computes the global time on the leader. `nil` unless this controller serves as the leader.
-        var clock: ClockBase?
-        /// The time at which a log entry last advanced the global time on this controller.
-        var lastClockChange: Uptime
         /// For each other controller, the time at which its last message arrived.
         var lastMessages: [UInt64: Uptime] = [:]
         var leader: Leader?
@@ -21,11 +17,11 @@ final class RaftMeter: Sendable {
 
     private let state: Locked<State>
 
-    init(_ status: RaftStatus, stateLimitBytes: Int = 0, now: Uptime) {
+    init(_ status: RaftStatus, stateLimitBytes: Int = 0) {
         var statistics = RaftStatistics(status: status)
         statistics.stateLimitBytes = stateLimitBytes
         statistics.workaroundCounts = WorkaroundCounts().byName
-        self.state = Locked(State(statistics: statistics, lastClockChange: now))
+        self.state = Locked(State(statistics: statistics))
     }
 
     func proposed(operations: Int, reads: Int, bytes: Int) {
@@ -43,14 +39,12 @@ final class RaftMeter: Sendable {
     ///
     /// - Parameter time: the time since this controller proposed the entry. `nil` if this is unknown, for example
     ///   because another controller proposed the entry.
-    func applied(_ output: LeaseMachine.Output, after time: Duration?, now: Uptime) {
+    func applied(_ output: LeaseMachine.Output, after time: Duration?) {
         self.state.withLock { state in
-            if let time { state.statistics.commitTimes.record(time.inSeconds) }
-            if let clock = state.clock {
-                let lag = Self.lag(of: output.timeBefore, behind: clock, now: now)
-                state.statistics.worstClockLagSeconds = max(state.statistics.worstClockLagSeconds, lag)
+            if let time {
+                state.statistics.commitTimes.record(time.inSeconds)
+                state.statistics.worstClockLagSeconds = max(state.statistics.worstClockLagSeconds, time.inSeconds)
             }
-            if output.timeAfter > output.timeBefore { state.lastClockChange = now }
             for event in output.events {
                 switch event {
                 case .claimed(let key, _, _): state.statistics.grants.add(key)
@@ -95,10 +89,10 @@ final class RaftMeter: Sendable {
 
     func received(from peer: UInt64, now: Uptime) { self.state.withLock { $0.lastMessages[peer] = now } }
 
-    /// Sets the leader's clock. The statistics show how far the replicated global time is behind this clock.
-    ///
-    /// - Parameter clock: `nil` unless this controller serves as the leader.
-    func clockChanged(_ clock: ClockBase?) { self.state.withLock { $0.clock = clock } }
+    /// Records how long the leader's next entry is overdue.
+    func measured(clockLag seconds: Double) {
+        self.state.withLock { $0.statistics.worstClockLagSeconds = max($0.statistics.worstClockLagSeconds, seconds) }
+    }
 
     func leaderChanged(_ leader: Leader?, term: UInt64) {
         self.state.withLock { state in
@@ -113,6 +107,7 @@ final class RaftMeter: Sendable {
         let (held, pins, candidates, slack, storedResults, bytes) = replica.read {
             ($0.heldByNamespace, $0.pinCount, $0.candidateCount, $0.extensionSlack, $0.storedResultCount, $0.bytes)
         }
+        let clockLag: Double = replica.read { $0.secondsOverdue }
         return self.state.withLock { state in
             var statistics = state.statistics
             statistics.status = status
@@ -122,9 +117,7 @@ final class RaftMeter: Sendable {
             statistics.candidates = candidates
             statistics.extensionSlack = slack
             statistics.storedResults = storedResults
-            statistics.clockLagSeconds =
-                state.clock.map { Self.lag(of: replica.globalTime, behind: $0, now: now) }
-                ?? max(now - state.lastClockChange, .zero).inSeconds
+            statistics.clockLagSeconds = clockLag
             statistics.peerSilence = state.lastMessages.mapValues { max(now - $0, .zero).inSeconds }
             return statistics
         }
@@ -142,8 +135,4 @@ final class RaftMeter: Sendable {
     func computed(_ digest: StateDigest) { self.state.withLock { $0.statistics.digest = digest } }
 
     func measured(lag: [UInt64: UInt64]) { self.state.withLock { $0.statistics.peerLag = lag } }
-
-    private static func lag(of time: GlobalTime, behind clock: ClockBase, now: Uptime) -> Double {
-        Double(time.milliseconds(until: clock.globalTime(at: now))) / 1_000
-    }
 }

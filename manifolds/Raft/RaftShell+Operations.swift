@@ -18,13 +18,24 @@ extension RaftShell {
         self.proposeNextBatch()
     }
 
-    /// Proposes a log entry so that the global time advances. The entry is empty if no operations are queued.
+    /// Proposes an empty log entry if one is due, so that global time advances.
     func tickClock() {
+        guard !self.isClosed, self.proposer.isServing else { return }
         self.reportLag()
         self.proposeNextBatch()
         self.chooseFormats()
-        if !self.isClosed, let proposal = self.proposer.tick(now: .sinceBoot(), date: Self.date) {
-            self.propose(proposal)
+        let (due, lag): (GlobalTime, Double) = self.node.machine.replica.read { ($0.nextEntry, $0.secondsOverdue) }
+        self.parts.meter.measured(clockLag: lag)
+        if let proposal = self.proposer.tick(due: due, now: .sinceBoot(), date: Self.date) { self.propose(proposal) }
+    }
+
+    /// Passes the estimate of global time to the replica's readers, and asks the leader for an entry if it is behind.
+    func updateClock() {
+        let (replica, now): (LeaseReplica, Uptime) = (self.node.machine.replica, .sinceBoot())
+        self.proposer.readClock(now: now)
+        replica.clock.withLock { $0 = self.proposer.clock }
+        if self.isCaughtUp, self.proposer.beginEntryRequest(formats: replica.read { $0.formats }, now: now) {
+            self.handle(.requestEntry)
         }
     }
 
@@ -50,7 +61,7 @@ extension RaftShell {
     }
 
     private func chooseFormats() {
-        guard self.proposer.formats < .newest, self.proposer.clock != nil else { return }
+        guard self.proposer.formats < .newest, self.proposer.isServing else { return }
         let (inUse, previous) = (self.node.machine.replica.read { $0.formats }, self.proposer.formats)
         let own = self.node.server.id
         let readable = self.node.configuration.servers.map { $0.id == own ? .newest : self.parts.formats($0.id) }
@@ -77,6 +88,8 @@ extension RaftShell {
     /// - Parameter tag: the tag with which this controller has proposed the entry. `nil` if another controller has
     ///   proposed it, or this one in an earlier term.
     func applied(_ index: LogIndex, _ tag: UInt64?, _ output: LeaseMachine.Output) {
+        let now = Uptime.sinceBoot()
+        if tag == nil { self.proposer.follow(self.node.machine.replica.globalTime, now: now) }
         if let state = output.stateToCompare { self.computeDigest(of: state, at: index) }
         self.parts.events.publish(
             LeaseEvents(
@@ -87,9 +100,8 @@ extension RaftShell {
             )
         )
         self.waiters.applied(index)
-        let now = Uptime.sinceBoot()
         let batch = tag.flatMap { self.proposer.applied($0) }
-        self.parts.meter.applied(output, after: batch.map { now - $0.proposedAt }, now: now)
+        self.parts.meter.applied(output, after: batch.map { now - $0.proposedAt })
         batch?.submissions.reply(output.results, index: index)
     }
 
@@ -162,8 +174,6 @@ extension RaftShell {
             self.workaroundCounts = self.node.workaroundCounts
             self.parts.meter.coreReported(rejectedEvents: self.rejectedEvents, workaroundCounts: self.workaroundCounts)
         }
-        self.proposer.readClock(now: .sinceBoot())
-        if exchange(&self.clock, with: self.proposer.clock) != self.clock { self.parts.meter.clockChanged(self.clock) }
         if self.node.health != self.health { self.healthChanged() }
         if exchange(&self.isCaughtUp, with: self.node.isCaughtUp) != self.node.isCaughtUp { self.isPublished = false }
         let wasStable = self.stability.isStable

@@ -70,7 +70,6 @@ final class RaftShell {
     var stability = Stability(previousStart: nil, now: .sinceBoot())
     // The values that were last passed to `RaftMeter`. They are compared with the current values to notice changes.
     var rejectedEvents: UInt64 = 0
-    var clock: ClockBase?
     var workaroundCounts = WorkaroundCounts()
     /// The configuration that was last passed to `membersChanged`.
     var members: ClusterConfiguration?
@@ -122,6 +121,9 @@ final class RaftShell {
     /// Stops proposing operations, and transfers the leadership to another controller. The future completes when the
     /// transfer has succeeded or failed, or immediately if this controller is not the leader.
     func drain() -> EventLoopFuture<Void> {
+        // A restart forgets the age of the latest entry.
+        self.proposer.needsEntry = true
+        self.tickClock()
         self.proposer.isDraining = true
         return self.handOver(.drain)
     }
@@ -247,6 +249,7 @@ final class RaftShell {
         self.publishMembers()
         self.publishStatus()
         self.armTimer()
+        self.updateClock()
     }
 
     /// Performs the queued actions that neither write nor send anything, without waiting for the disk. So a leader
@@ -269,6 +272,9 @@ final class RaftShell {
         case .send(let message, let peer): self.send(message, to: peer)
         case .applied(let index, let tag, let output): self.applied(index, tag, output)
         case .leadershipConfirmed(let tag, let index): self.proposer.confirmed(tag, index: index).flush()
+        case .entryRequested:
+            self.proposer.needsEntry = true
+            self.tickClock()
         case .proposalFailed(let tag, let failure):
             self.proposer.failed(tag, failure, members: self.node.configuration).flush()
         case .changeEnded(let tag, let failure):
@@ -284,6 +290,7 @@ final class RaftShell {
             self.parts.logger.info("installed the leader's snapshot", metadata: ["index": "\(index)"])
             fallthrough
         case .replayed(let index):
+            self.proposer.follow(self.node.machine.replica.globalTime, now: .sinceBoot())
             self.parts.events.publish(
                 LeaseEvents(index: self.node.machine.replica.cursorBase + index, events: [], gap: true)
             )

@@ -92,7 +92,7 @@ package struct RaftWorker: ReportingWorker {
             isServing: false
         )
         self.status = StatusFeed(status)
-        self.meter = RaftMeter(status, stateLimitBytes: options.stateLimitBytes, now: .sinceBoot())
+        self.meter = RaftMeter(status, stateLimitBytes: options.stateLimitBytes)
         self.service = RaftAccess(
             mailbox: self.mailbox,
             replica: self.replica,

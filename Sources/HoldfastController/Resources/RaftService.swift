@@ -106,8 +106,7 @@ package protocol RaftService: Sendable {
     ///
     /// `body` must not call `read` again, because that causes a deadlock.
     func read<Value>(_ body: (borrowing LeaseState) throws -> Value) rethrows -> Value
-    /// The global time according to the log entries that this controller has applied. It is never ahead of the leader's
-    /// global time. Cheap to read.
+    /// This controller's estimate of global time; see `GlobalClock`. Cheap to read.
     var globalTime: GlobalTime { get }
     /// Calls `completion` with true when this controller has applied the log entry at `index`. If the deadline passes
     /// or Raft stops earlier, calls `completion` with false.
@@ -128,8 +127,8 @@ package protocol RaftService: Sendable {
     ///   is called on Raft's event loop, so it must be fast. If it returns true, the element is not added to the
     ///   stream, and the reader is not woken.
     func events(handleDirectly: @escaping @Sendable (LeaseEvents) -> Bool) -> AsyncStream<LeaseEvents>
-    /// Proposes a log entry so that global time advances. Does nothing on a follower. Also does nothing while another
-    /// log entry is being replicated, because that entry advances global time too.
+    /// Proposes a log entry if `LeaseState.nextEntry` has come, so that global time advances. Does nothing on a
+    /// follower, or while another log entry is being replicated, because that entry advances global time too.
     func tickClock()
     /// Checks that Raft is not stuck. Returns when Raft's event loop has responded and the current write to the disk
     /// has ended, or if Raft has stopped.

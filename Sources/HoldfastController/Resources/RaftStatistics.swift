@@ -28,13 +28,9 @@ package struct RaftStatistics: Sendable, Hashable {
     /// `worstSnapshotPauseSeconds` is the maximum for all snapshots.
     package var snapshotPauseSeconds: Double = 0
     package var worstSnapshotPauseSeconds: Double = 0
-    /// How far this controller's global time is behind, in seconds.
-    ///
-    /// On the leader, this is how far the last applied log entry is behind the global time that a new entry would get
-    /// now. A follower cannot compute that time, so it reports how long ago global time last advanced.
+    /// How long the next log entry is overdue; see `LeaseState.nextEntry`.
     package var clockLagSeconds: Double = 0
-    /// The largest `clockLagSeconds` that this controller had while it was the leader. It is measured just before each
-    /// log entry advances global time.
+    /// The largest `clockLagSeconds` or commit time that this controller had while it was the leader.
     package var worstClockLagSeconds: Double = 0
     /// The number of empty log entries that this controller proposed only to advance global time.
     package var ticks: UInt64 = 0

@@ -74,7 +74,7 @@ extension LeaseState {
         guard !(key.isSingularController && operation.kind.requestsLease) else { return assessment }
         assessment.isDue = false
         assessment.storedResults = self.results.count
-        assessment.setResultSeconds(of: operation, now: self.globalTime)
+        assessment.setResultSeconds(of: operation, now: self.currentTime)
 
         (assessment.addedBytes, assessment.stateBytes) = (self.growth(by: operation.command).bytes, self.bytes)
         // Count extra bytes for a pin or an unpin, because every replica must copy the lease's list of pins to apply
@@ -109,7 +109,7 @@ extension LeaseState {
         // duration here. Claims and sessions always get only the requested duration.
         let percent = operation.kind == .extend && !key.isSession ? self.durationPercent : 100
         assessment.isDue = remaining * 400 / 3 / requested <= percent
-        if assessment.isDue, lease.token <= self.tokenBySecond.previous.rawValue {
+        if assessment.isDue, lease.token <= self.tokenBySecond(at: self.currentTime).previous.rawValue {
             assessment.urgency = remaining * 5 >= requested * 2 ? .routine(remaining) : .late(remaining)
         }
         return assessment
@@ -123,7 +123,7 @@ extension LeaseState {
         }
         return operation.holder.flatMap(LeaseLimits.violation(of:)) == nil
             && operation.command.milliseconds.map(LeaseLimits.durationMilliseconds.contains) != false
-            && (operation.notAfter == .zero || (self.globalTime...self.horizon).contains(operation.notAfter))
+            && (operation.notAfter == .zero || (self.currentTime...self.horizon).contains(operation.notAfter))
             && self.storedOutcome(of: operation.id, model: key.model) == nil
     }
 }

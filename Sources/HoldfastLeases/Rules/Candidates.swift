@@ -80,7 +80,7 @@ extension LeaseState {
     /// the candidacy has already ended.
     func tenureEnd(of candidate: Candidate) -> TenureEnd? {
         switch candidate.end {
-        case .time(let end): return end > self.globalTime.milliseconds ? .time(end) : nil
+        case .time(let end): return end > self.currentTime.milliseconds ? .time(end) : nil
         case .session(let slot, let token):
             // Compare the fencing token, because the slot may now contain a later session. The candidacy ends with its
             // original session, even if the later one has the same name.

@@ -15,7 +15,7 @@ extension LeaseState {
         _ batch: LeaseBatch,
         answering: Bool = true
     ) -> (results: [OperationResult], events: [LeaseEvent]) {
-        self.newlyRevoking = []
+        (self.newlyRevoking, self.estimatedTime) = ([], .zero)
         self.grantsNeedConfirmation = batch.version >= 9
         let hadOldRules = !self.hasRulesOfVersion10
         if batch.version > self.formats.logEntry { self.formats = .of(logEntry: batch.version) }
@@ -44,6 +44,13 @@ extension LeaseState {
         self.apply(try LeaseBatch(decoding: bytes), answering: answering)
     }
 
+    /// Returns what `tokenBySecond` becomes at a later time, if nothing is granted until then.
+    func tokenBySecond(at time: GlobalTime) -> (current: FencingToken, previous: FencingToken) {
+        let (old, new): (UInt64, UInt64) = (self.globalTime.milliseconds / 1_000, time.milliseconds / 1_000)
+        guard new > old else { return self.tokenBySecond }
+        return (self.lastToken, new > old + 1 ? self.lastToken : self.tokenBySecond.current)
+    }
+
     /// Advances global time, unless it is already later. Then ends the leases whose time has passed, sorted by end and
     /// by token.
     ///
@@ -51,10 +58,10 @@ extension LeaseState {
     /// to milliseconds. If more than `LeaseLimits.expiriesPerBatch` leases must end, the others follow with the next
     /// entries.
     private mutating func advanceTime(to clock: GlobalTime) {
+        self.tokenBySecond = self.tokenBySecond(at: clock)
         let previous = exchange(&self.globalTime, with: max(self.globalTime, clock))
         let now = self.globalTime.milliseconds
         if previous.milliseconds / 1_000 < now / 1_000 {
-            self.tokenBySecond = (self.lastToken, self.tokenBySecond.current)
             self.removeEndedCandidacies()
             self.accounts.removeOldTokens(endedBefore: now)
         }

@@ -124,7 +124,7 @@ extension LeaseState {
     )
 
     /// The latest `notAfter` that is allowed at the current global time. Operations with a later one are invalid.
-    var horizon: GlobalTime { self.globalTime.horizon }
+    var horizon: GlobalTime { self.currentTime.horizon }
 
     /// Whether the outcomes of operations with this `notAfter` are still stored. If this is true and the table contains
     /// no outcome for such an operation, the operation was not applied.

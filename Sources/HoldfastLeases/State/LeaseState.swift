@@ -11,7 +11,11 @@ package import HoldfastUtilities
 ///
 /// The folder `Rules` has one file for each group of rules. Begin with `LogEntries.swift`.
 package struct LeaseState: Sendable {
+    /// The time of the latest log entry.
     package internal(set) var globalTime: GlobalTime = .zero
+    /// A reader's estimate of the present global time; see `GlobalClock`. It shortens the remaining times that reads
+    /// return, but ends no lease. Log entries ignore and clear it, and snapshots omit it.
+    package var estimatedTime: GlobalTime = .zero
     /// The next grant gets the fencing token after this one.
     package internal(set) var lastToken = FencingToken(0)
     /// How far the fencing tokens are ahead of the wall clock, in microseconds; see `Tokens.swift`.
@@ -84,6 +88,8 @@ extension Distribution {
 // MARK: Reading
 
 extension LeaseState {
+    package var currentTime: GlobalTime { max(self.globalTime, self.estimatedTime) }
+
     /// The number of held leases.
     package var count: Int { self.table.count }
 
@@ -220,7 +226,7 @@ extension LeaseState {
     }
 
     func remaining(_ end: UInt64) -> UInt64 {
-        self.globalTime.milliseconds(until: GlobalTime(milliseconds: end))
+        self.currentTime.milliseconds(until: GlobalTime(milliseconds: end))
     }
 }
 

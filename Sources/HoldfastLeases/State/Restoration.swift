@@ -143,7 +143,7 @@ extension LeaseState {
         guard let begin = self.restoration?.grantsBegin else {
             return self.restoration?.rival.map(Closed.byRival) ?? .untilOpened
         }
-        return self.globalTime < begin ? .waiting(milliseconds: self.globalTime.milliseconds(until: begin)) : nil
+        return self.globalTime < begin ? .waiting(milliseconds: self.remaining(begin.milliseconds)) : nil
     }
 
     /// Whether the cluster's formats have `Restoration.Change.close`, and forced openings.

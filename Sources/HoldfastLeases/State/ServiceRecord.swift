@@ -20,7 +20,7 @@ package struct ServiceRecord: Sendable, Hashable {
 }
 
 extension LeaseState {
-    /// Whether the cluster had a leader throughout the minute before its latest entry, apart from elections. Older
+    /// Whether the cluster had a leader throughout the minute before `currentTime`, apart from elections. Older
     /// formats record no outages.
-    package var hasServedForAMinute: Bool { self.service.since.milliseconds(until: self.globalTime) >= 60_000 }
+    package var hasServedForAMinute: Bool { self.service.since.milliseconds(until: self.currentTime) >= 60_000 }
 }

@@ -34,6 +34,8 @@ struct LeaseChecker {
     }
 
     private(set) var globalTime = GlobalTime.zero
+    /// The least by which global time has been ahead of the fastest clock, in milliseconds.
+    private var smallestLead = Double.infinity
     private(set) var held: [LeaseKey: HeldLease] = [:]
     private var pins: [LeaseKey: Set<String>] = [:]
     /// The candidates for each lease, in the order in which they began to wait.
@@ -126,6 +128,7 @@ struct LeaseChecker {
         guard output.results.count == batch.operations.count else {
             throw Violation("a batch of \(batch.operations.count) operations had \(output.results.count) results")
         }
+        try self.checkSpeed(of: batch)
         self.totals[.endedOldTokens] += self.accounts.advance(from: self.globalTime, to: batch.clock)
         self.entryVersion = max(self.entryVersion, batch.version)
         self.globalTime = max(self.globalTime, batch.clock)
@@ -144,6 +147,17 @@ struct LeaseChecker {
             try self.applied(operation, result, &events, now: now)
         }
         if let event = events.first { throw Violation("unexpected event: \(event)") }
+    }
+
+    /// Throws if global time has run faster than the fastest clock since any earlier entry. The date of a simulated
+    /// entry is the virtual time of its proposal.
+    private mutating func checkSpeed(of batch: LeaseBatch) throws(Violation) {
+        let lead = Double(batch.clock.milliseconds) - 1.005 * Double(batch.date)
+        // Allow for clocks that are rounded to milliseconds.
+        guard lead <= self.smallestLead + 3 else {
+            throw Violation("guarantee 2: global time has gained \(Int(lead - self.smallestLead)) ms on real time")
+        }
+        self.smallestLead = min(self.smallestLead, lead)
     }
 
     private func isPinned(_ key: LeaseKey) -> Bool {

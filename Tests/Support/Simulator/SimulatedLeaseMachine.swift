@@ -67,7 +67,7 @@ extension SimulatedLeaseMachine {
         case .forgetVote, .reportEarly, .hastyClock, .carelessHolder, .ignoreSessionVersion, .hurriedNever,
             .laggingClock, .failingProposals, .omitInstance, .forgetRelease, .claimWholeDuration, .keepController,
             .omitPings, .omitResolves, .omitConfirmations, .trustReplica, .ignoreDamage, .hastyUpgrade,
-            .omitLeaderChecks:
+            .omitLeaderChecks, .keepLaterTime, .ignoreEntryRequests, .sleepThroughExpiries:
             break
         }
         return try self.state.apply(entry: batch.encoded())

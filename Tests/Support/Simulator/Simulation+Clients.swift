@@ -13,6 +13,9 @@ extension Simulation {
             guard current.attempts < 6 else { return try self.giveUp(index) }
         } else {
             guard self.now < self.quietAt else { return }
+            guard self.now >= self.silentUntil else {
+                return self.sleep(index, self.silentUntil - self.now + self.random.pick(0...400))
+            }
             self.begin(index)
         }
         guard var current = self.clients[index].current else { return }

@@ -53,6 +53,7 @@ extension Simulation {
         }
         try self.perform(actions, controller)
         try self.checkStatus(controller)
+        try self.updateClock(controller)
         try self.forward(controller)
     }
 
@@ -76,13 +77,16 @@ extension Simulation {
             case .leadershipConfirmed(let tag, let index):
                 self.report.totals[.readsWithoutEntry] += 1
                 controller.proposer.confirmed(tag, index: index).flush()
+            case .entryRequested: self.entryRequested(controller)
             case .proposalFailed(let tag, let failure): self.failed(tag, failure, controller)
             case .changeEnded, .peerLostEntries: break
             case .statusChanged(let status): self.statusChanged(status, controller)
             case .restored(let index):
                 self.report.totals[.installs] += 1
+                fallthrough
+            case .replayed(let index):
                 controller.lastApplied = index
-            case .replayed(let index): controller.lastApplied = index
+                self.follow(controller)
             case .takeSnapshot(let index): try self.takeSnapshot(index, controller)
             case .transferEnded(let succeeded):
                 if succeeded { self.report.totals[.transfers] += 1 }
@@ -176,6 +180,7 @@ extension Simulation {
             self.lastCommand = index
         }
         controller.lastApplied = index
+        if tag == nil { self.follow(controller) }
         try self.updatePrograms(controller)
         if let tag, let waiting = controller.proposer.applied(tag)?.submissions {
             guard waiting.count(where: { $0.operation != nil }) == output.results.count else {

@@ -65,9 +65,13 @@ extension Simulation {
             }
         }
         self.chooseLastingFaults()
-        if let leader = self.leader, self.random.chance(permille: 50) {
-            leader.clockJumps += self.random.pick(2_001...60_000)
+        if self.random.chance(permille: 100) {
+            let controller = self.random.choose(self.controllers + [self.leader].compactMap { $0 })
+            controller.clockJumps += self.random.pick(2_001...60_000)
             self.report.totals[.clockJumps] += 1
+        }
+        if self.options.seed % 3 == 1, self.now >= self.silentUntil, self.random.chance(permille: 150) {
+            self.silentUntil = min(self.now + self.random.pick(3_000...40_000), self.quietAt - 2_500)
         }
         try self.chooseCrashes()
         try self.chooseTransfer()

@@ -45,7 +45,7 @@ extension Simulation {
     /// Whether the controller's state is so outdated that the operation's deadline (`notAfter`) seems too far in the
     /// future. The simulated clients always choose valid deadlines.
     private func seemsInvalid(_ operation: LeaseOperation, to controller: SimulatedController) -> Bool {
-        (controller.node?.machine.state.globalTime).map { $0 > .zero && operation.notAfter > $0.horizon } ?? false
+        controller.isUp && operation.notAfter > self.currentTime(controller).horizon
     }
 
     private func continueAfterRead(
@@ -90,6 +90,7 @@ extension Simulation {
     /// results are ignored.
     func flood() throws(Violation) {
         guard self.now < self.quietAt - 2_000 else { return }
+        guard self.now >= self.silentUntil else { return self.queue.schedule(.flood, at: self.silentUntil) }
         let (number, isClaim) = (self.random.below(2), self.random.chance(permille: 500))
         let operations = (0..<24).map { index in
             let key = LeaseKey(namespace: "lease", model: "simulated", name: "flood-\(number)-\(index % 3)")
@@ -108,7 +109,7 @@ extension Simulation {
 
     private func add(_ call: LeaseCall, to controller: SimulatedController) throws(Violation) {
         guard let index = controller.node?.status.appliedIndex, let isCaughtUp = controller.node?.isCaughtUp,
-            let assessed = (controller.node?.machine.state).map({
+            let assessed = self.replica(of: controller).map({
                 AssessedCall(call, by: $0, appliedIndex: index, isCaughtUp: isCaughtUp)
             })
         else { return }
@@ -133,7 +134,7 @@ extension Simulation {
             deliveries.withLock { $0.append(.toFollower(follower, LeaseResponse(id: request.id, outcomes: outcomes))) }
         }
         let submissions =
-            (controller.node?.machine.state).map {
+            self.replica(of: controller).map {
                 request.submissions(replyingTo: receiver, state: $0, now: self.uptime)
             } ?? []
         if role == .leader {
@@ -178,9 +179,7 @@ extension Simulation {
     }
 
     private func sendOutbox(_ controller: SimulatedController) {
-        guard let status = controller.node?.status, let globalTime = controller.node?.machine.state.globalTime else {
-            return
-        }
+        guard let status = controller.node?.status else { return }
         let leader = status.leader.flatMap { $0 == status.id ? nil : Leader(id: $0.rawValue, address: "") }
         controller.outbox.setRoute(status.isServing ? .here : leader.map(Route.to))
         guard let deadline = controller.outbox.deadline, deadline <= self.uptime else { return }
@@ -191,7 +190,7 @@ extension Simulation {
         let before = controller.outbox.counts
         var submissions = controller.outbox.takeSubmissions(
             replyingTo: receiver,
-            globalTime: globalTime,
+            globalTime: self.currentTime(controller),
             now: self.uptime
         )
         self.report.totals[.rejectedByOutbox] += Int(controller.outbox.counts.rejectedLocally - before.rejectedLocally)
@@ -246,7 +245,7 @@ extension Simulation {
             case .rejected: .never
             case .applied, .unknown: .unknown
             }
-        let reply = Reply(outcome: outcome, globalTime: controller.node?.machine.state.globalTime ?? .zero)
+        let reply = Reply(outcome: outcome, globalTime: self.currentTime(controller))
         self.queue.schedule(.reply(sent.client, sent.operation.id, reply), at: self.arrival())
     }
 

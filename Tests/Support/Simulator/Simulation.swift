@@ -75,8 +75,8 @@ package final class Simulation {
     let limits: OperationLimits
     /// The maximum size of the operations in one log entry, in bytes. An entry with only one operation can be larger.
     let byteLimit: Int
-    /// The interval at which a leader proposes an empty entry, so that global time advances. It proposes none while
-    /// another entry has no result yet. Like all times here, the interval is virtual and in milliseconds.
+    /// The interval at which a leader checks whether it must propose an empty entry, so that global time advances. Like
+    /// all times here, the interval is virtual and in milliseconds.
     let tickInterval: UInt64
     /// The time at which the random faults end.
     let healAt: UInt64
@@ -96,6 +96,8 @@ package final class Simulation {
     var usedTokens: [LeaseKey: UInt64] = [:]
     var faults: FaultProfile
     var slowness: Slowness
+    /// The clients begin no operation before this time. Reads and programs continue.
+    var silentUntil: UInt64 = 0
     var consensus = ConsensusChecker()
     var leases = LeaseChecker()
     /// For each log entry that contains a `LeaseBatch`, the output of the first controller that has applied it. All

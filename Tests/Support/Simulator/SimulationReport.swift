@@ -97,6 +97,12 @@ package enum Sabotage: String, CaseIterable, Sendable {
     case hastyUpgrade = "hasty-upgrade"
     /// A leader answers reads without asking whether it still leads.
     case omitLeaderChecks = "omit-leader-checks"
+    /// A follower keeps its estimate of global time if an entry has an earlier time.
+    case keepLaterTime = "keep-later-time"
+    /// A leader proposes no entry for a follower that has lost time.
+    case ignoreEntryRequests = "ignore-entry-requests"
+    /// A leader proposes no entry when one is due.
+    case sleepThroughExpiries = "sleep-through-expiries"
 }
 
 /// The error that a check throws when a guarantee is violated.
@@ -135,6 +141,8 @@ package struct SimulationTotals: Sendable, Hashable {
         case hungDisks = "hung disks"
         case clockJumps = "jumps of the clock"
         case pauses = "pauses of controllers"
+        case entryRequests = "requests for an entry"
+        case silentTicks = "checks in a silent cluster"
         case reads
         case readsWithoutEntry = "checks of the leadership"
         case slowPeriods = "periods with slow disks or links"

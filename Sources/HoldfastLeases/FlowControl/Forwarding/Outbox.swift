@@ -176,8 +176,7 @@ package struct Outbox: Sendable {
         }
         guard self.waitingCount(entry.rank) < 512 else { return .zero }
         // Base the longest delay on the lease's remaining time, or on the call's time-out if that is shorter. Subtract
-        // a second from the remaining time first, because it was computed from this controller's copy of global time,
-        // which can be a second behind.
+        // a second from the remaining time first, because this controller's estimate of global time can be behind.
         let longest = min(.milliseconds(Int64(remaining) - 1_000), timeout) / 8
         let whenBusy =
             min(longest, entry.assessment.isSession ? .seconds(1) : Self.batchInterval) * min(self.lastSend.calls, 50)
@@ -229,7 +228,7 @@ package struct Outbox: Sendable {
     /// Ends overdue calls, and returns the submissions that the caller must now send to the leader, as `route`
     /// describes. `receiver` must pass their outcomes to `receive`.
     ///
-    /// - Parameter globalTime: the global time of the local replica.
+    /// - Parameter globalTime: this controller's estimate of global time.
     package mutating func takeSubmissions(replyingTo receiver: ReplyReceiver, globalTime: GlobalTime, now: Uptime)
         -> [Submission]
     {

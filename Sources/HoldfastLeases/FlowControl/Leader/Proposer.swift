@@ -18,8 +18,9 @@ package struct Proposer: Sendable {
         }
     }
 
-    /// Computes the global time. Nil unless this controller serves as the leader.
-    package private(set) var clock: ClockBase?
+    /// The estimate of global time. Followers keep it too, because they may become the leader.
+    package private(set) var clock: GlobalClock = .init()
+    package private(set) var isServing: Bool = false
     /// The rejection for all queued operations while another controller is the leader. Nil if this controller is the
     /// leader. Also nil while there is no leader, and the operations then stay in the queue.
     package private(set) var rejection: Rejection?
@@ -27,10 +28,15 @@ package struct Proposer: Sendable {
     package private(set) var formats = FormatSet.oldest
     /// Set this when the controller begins to stop. It then proposes nothing more.
     package var isDraining = false
+    /// Set this to make `tick`, or the next read, cause an entry although the lease state needs none.
+    package var needsEntry: Bool = false
 
     private let operationLimit: Int
     private let firstTime: GlobalTime
-    private var lastReading = Duration.zero
+    /// Whether `clock` has left out time that the leader's clock may have counted.
+    private var hasLostTime: Bool = true
+    /// When this controller last asked for an entry because of `hasLostTime`.
+    private var lastRequest: Duration?
     private var term: UInt64 = 0
     private var pipeline = Pipeline()
     /// The reads that wait for a check of the leadership, by its tag.
@@ -48,37 +54,46 @@ package struct Proposer: Sendable {
     /// Whether all proposed entries have a result.
     package var isIdle: Bool { self.pipeline.isEmpty }
 
-    private var mayPropose: Bool { self.clock != nil && !self.isDraining }
+    private var mayPropose: Bool { self.isServing && !self.isDraining }
 
-    /// Starts `clock` when this controller becomes the leader, and stops it when the controller loses that role. Global
-    /// time stops while there is no leader, so a new leader continues from `globalTime`, the time in its lease state.
+    /// Runs `clock` while there is a leader. `globalTime` is the time in this controller's lease state.
     package mutating func statusChanged(
         _ status: NodeStatus,
         members: ClusterConfiguration,
         globalTime: GlobalTime,
         now: Duration
     ) {
-        if !status.isServing {
-            self.clock = nil
-        } else if self.clock == nil || self.term != status.term {
-            self.clock = ClockBase(globalTime: globalTime == .zero ? self.firstTime : globalTime, now: now)
-            (self.formats, self.lastReading) = (.oldest, now)
+        self.readClock(now: now)
+        if status.isServing, !self.isServing || self.term != status.term {
+            if !self.clock.isSet { self.clock.set(to: globalTime == .zero ? self.firstTime : globalTime, now: now) }
+            // The first entry sets the clocks of the followers to this leader's.
+            (self.formats, self.needsEntry) = (.oldest, true)
         }
+        (self.isServing, self.clock.isRunning) = (status.isServing, status.leader != nil)
         self.term = status.term
         let otherLeader = status.leader?.rawValue == status.id.rawValue ? nil : members.leader(status.leader)
         self.rejection = otherLeader.map { Rejection(.notLeader, leader: $0) }
     }
 
-    /// The longest time between two readings of the clock that counts as time that has passed.
-    package static let longestClockStep = Duration.seconds(2)
-
-    /// Records a reading of the controller's clock. Call this, `propose` or `tick` at least once a second.
-    ///
-    /// After a longer gap than `longestClockStep`, the clock may have jumped, while no time has passed for the holders.
-    /// So global time leaves out the gap, and never catches up.
+    /// Records a reading of the controller's own clock. Call this at least once a second.
     package mutating func readClock(now: Duration) {
-        if now - self.lastReading > Self.longestClockStep { self.clock?.skip(now - self.lastReading) }
-        self.lastReading = max(self.lastReading, now)
+        if !self.clock.read(now: now) { (self.hasLostTime, self.lastRequest) = (true, nil) }
+    }
+
+    /// Sets `clock` to the time of the lease state. Call this after a snapshot, and after each entry without a tag.
+    package mutating func follow(_ globalTime: GlobalTime, now: Duration) {
+        self.readClock(now: now)
+        if globalTime > .zero { self.clock.set(to: globalTime, now: now) }
+        if self.lastRequest != nil { (self.hasLostTime, self.lastRequest) = (false, nil) }
+    }
+
+    /// Returns whether this follower must ask the leader for an entry now, because its clock is behind. Call this only
+    /// while it is caught up, because an old entry does not show the present time.
+    package mutating func beginEntryRequest(formats: @autoclosure () -> FormatSet, now: Duration) -> Bool {
+        guard self.hasLostTime, self.rejection != nil, formats().allowsSilence else { return false }
+        if let last: Duration = self.lastRequest, now < last + .seconds(1) { return false }
+        self.lastRequest = now
+        return true
     }
 
     /// Switches to the newest formats that all members can read. Call this before each proposal.
@@ -103,27 +118,30 @@ package struct Proposer: Sendable {
     /// - Parameter date: the wall clock, in milliseconds since 1970.
     package mutating func propose(_ waiting: SubmissionBatch, now: Duration, date: UInt64) -> Proposal? {
         self.readClock(now: now)
-        guard let clock = self.clock else { preconditionFailure("only a leader takes submissions from the queue") }
+        precondition(self.isServing, "only a leader takes submissions from the queue")
         guard !waiting.submissions.isEmpty else { return nil }
-        guard self.formats.allowsSilence, waiting.submissions.allSatisfy({ $0.operation == nil }) else {
-            return self.add(waiting, clock: clock, now: now, date: date)
+        guard self.formats.allowsSilence, !self.needsEntry, waiting.submissions.allSatisfy({ $0.operation == nil })
+        else {
+            return self.add(waiting, now: now, date: date)
         }
         self.lastTag += 1
         self.reads[self.lastTag] = waiting.submissions
         return Proposal(tag: self.lastTag, batch: nil, reads: waiting.submissions.count)
     }
 
-    /// Returns a log entry without operations. Applying it advances global time, so that leases expire. Returns nil
-    /// while another entry is in flight, because that entry also advances the clock.
-    package mutating func tick(now: Duration, date: UInt64) -> Proposal? {
+    /// Returns a log entry without operations, if there is a reason for one. Applying it advances global time, so that
+    /// leases expire. Returns nil while another entry is in flight, because that entry also advances global time.
+    ///
+    /// - Parameter due: the value of `LeaseState.nextEntry`.
+    package mutating func tick(due: GlobalTime, now: Duration, date: UInt64) -> Proposal? {
         self.readClock(now: now)
-        guard let clock = self.clock, self.mayPropose, self.isIdle else { return nil }
-        return self.add(SubmissionBatch(), clock: clock, now: now, date: date)
+        guard self.mayPropose, self.isIdle, self.needsEntry || self.clock.time(at: now) >= due else { return nil }
+        return self.add(SubmissionBatch(), now: now, date: date)
     }
 
-    private mutating func add(_ waiting: SubmissionBatch, clock: ClockBase, now: Duration, date: UInt64) -> Proposal {
+    private mutating func add(_ waiting: SubmissionBatch, now: Duration, date: UInt64) -> Proposal {
         let batch = LeaseBatch(
-            clock: clock.globalTime(at: now),
+            clock: self.clock.time(at: now),
             date: date,
             durationPercent: waiting.durationPercent,
             operations: waiting.operations,
@@ -135,7 +153,10 @@ package struct Proposer: Sendable {
     }
 
     /// Ends a proposal that was applied, and returns the submissions that wait for its results.
-    package mutating func applied(_ tag: UInt64) -> Pipeline.Entry? { self.pipeline.remove(tag) }
+    package mutating func applied(_ tag: UInt64) -> Pipeline.Entry? {
+        self.needsEntry = false
+        return self.pipeline.remove(tag)
+    }
 
     /// Ends a successful check of the leadership, and returns the replies to its reads.
     package mutating func confirmed(_ tag: UInt64, index: LogIndex) -> ReplyBatcher {
@@ -162,7 +183,7 @@ package struct Proposer: Sendable {
     /// Ends all proposals because Raft stops, and returns the replies to their callers. Another leader may still commit
     /// the entries.
     package mutating func stop() -> ReplyBatcher {
-        self.clock = nil
+        self.isServing = false
         let reads: [Submission] = exchange(&self.reads, with: [:]).values.flatMap(\.self)
         return ReplyBatcher(.unknown(Rejection(.stopping)), to: self.pipeline.removeAll() + reads)
     }

@@ -145,7 +145,7 @@ private struct ShellBench: Sendable {
             isServing: false
         )
         let status = StatusFeed(start)
-        let meter = RaftMeter(start, now: .zero)
+        let meter = RaftMeter(start)
         let events = EventBroadcaster()
         let replica = LeaseReplica()
         let (halts, halted) = AsyncStream.makeStream(of: NodeHalt.self, bufferingPolicy: .bufferingOldest(1))

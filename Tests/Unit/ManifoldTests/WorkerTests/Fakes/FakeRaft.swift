@@ -84,6 +84,10 @@ final class FakeRaft: RaftService {
         for reader in eventReaders { reader.finish() }
     }
 
+    func estimateTime(_ milliseconds: UInt64) {
+        self.state.withLock { $0.machine.estimatedTime = GlobalTime(milliseconds: milliseconds) }
+    }
+
     var ticks: Int { self.state.withLock { $0.ticks } }
     /// The type of the value that the last call of `read` returned.
     var lastRead: Any.Type { self.state.withLock { $0.lastRead } }
