@@ -273,7 +273,7 @@ actor HoldingRunner {
                     runner.isKeptByPin = result.isPinned && result.expiresIn == .zero && result.holder != ""
                 }
                 if runner.acquisition != nil, case .success(let result) = result { runner.onResult?(result) }
-                runner.receive(result.map(\.answer), for: attempt)
+                runner.receive(result.map(\.answer), for: attempt, sharedRenewal: try? result.get().sharedRenewal)
             }
         }
         if !attempt.needsAnotherController, let sender = self.operations.readySender(for: request) {
@@ -300,7 +300,11 @@ actor HoldingRunner {
         do { try await body(self) } catch { if !Task.isCancelled { self.receive(.failure(error), for: attempt) } }
     }
 
-    private func receive(_ result: Result<LeaseHolding.Answer, any Error>, for attempt: LeaseHolding.Attempt) {
+    private func receive(
+        _ result: Result<LeaseHolding.Answer, any Error>,
+        for attempt: LeaseHolding.Attempt,
+        sharedRenewal: Duration? = nil
+    ) {
         guard self.isFree == nil else { return }
         let answer: LeaseHolding.Answer
         self.logInError = nil
@@ -333,7 +337,7 @@ actor HoldingRunner {
         default: break
         }
         if !answer.mayBeAppliedLater { self.directClaims[attempt.number] = nil }
-        self.handle(.answered(attempt, answer))
+        self.handle(.answered(attempt, answer, sharedRenewal: sharedRenewal))
     }
 
     private func report(_ reason: WaitReason) {

@@ -83,6 +83,8 @@ public struct LeaseResult: Sendable, Hashable {
     /// How long to wait after the creation of `operation` before extending the lease, as recommended by the cluster.
     /// During an overload, the cluster can grant a lease for longer than requested, and this time is then longer too.
     public var renewAfter: Duration?
+    /// The time from the answer until other clients renew their leases too.
+    var sharedRenewal: Duration?
     /// The version of the holder's session, if the lease is a session or belongs to one. The version increases whenever
     /// the session loses one of its leases, unless the holder itself has revoked that lease. See `LeaseSession`.
     var sessionVersion: Int64 = 0
@@ -127,6 +129,7 @@ public struct LeaseResult: Sendable, Hashable {
         self.instance = json["instance"]?.string
         self.token = json["token"]?.int.flatMap { UInt64(exactly: $0) }
         self.expiresIn = json["expires-in-ms"]?.int.map { .milliseconds($0) }
+        self.sharedRenewal = json["shared-renewal-in-ms"]?.int.map { .milliseconds($0) }
         self.renewAfter = json["next-renewal-in-ms"]?.int.map { .milliseconds($0) }
         self.retryAfter = json["retry-after-ms"]?.int.map { .milliseconds($0) }
         self.sessionVersion = json["session-version"]?.int ?? 0

@@ -47,6 +47,8 @@ package struct HoldingTerms: Sendable, Hashable {
         self.renewAfter = renewAfter ?? duration / 3
     }
 
+    var hasUsualRenewals: Bool { self.renewAfter == self.duration / 3 }
+
     /// How long a client keeps trying to revoke its lease. This is longer than `duration`, because a lease does not
     /// expire while the cluster has no leader.
     package var longestRelease: Duration { self.duration + .seconds(60) }

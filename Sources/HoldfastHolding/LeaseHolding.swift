@@ -76,7 +76,8 @@ package struct LeaseHolding: Sendable {
     package enum Event: Sendable {
         /// Pass this event at the beginning, and whenever `deadline` has passed.
         case timer
-        case answered(Attempt, Answer)
+        /// `sharedRenewal` is the time from now until other clients renew their leases too.
+        case answered(Attempt, Answer, sharedRenewal: Duration? = nil)
         case waitEnded(Wait, hasHappened: Bool)
         /// The program no longer uses or wants the lease.
         case release
@@ -108,6 +109,8 @@ package struct LeaseHolding: Sendable {
         case restored
         case releasing(until: Uptime)
         case ended
+
+        var isHolding: Bool { if case .holding = self { true } else { false } }
     }
 
     /// The time between two attempts to claim or revoke the lease. It is also the shortest time between two requests to
@@ -227,7 +230,10 @@ package struct LeaseHolding: Sendable {
         var actions: [Action] = []
         switch event {
         case .timer: break
-        case .answered(let attempt, let answer): actions = self.receive(answer, to: attempt, now: now)
+        case .answered(let attempt, let answer, let sharedRenewal):
+            actions = self.receive(answer, to: attempt, now: now)
+            let isRenewing: Bool = self.isStandby || self.terms.hasUsualRenewals && self.phase.isHolding
+            if let sharedRenewal, isRenewing { self.nextAttempt = min(self.nextAttempt, now + sharedRenewal) }
         case .release: actions = self.release(now: now)
         case .waitEnded(let wait, let hasHappened):
             guard wait == self.lastWait?.wait else { break }

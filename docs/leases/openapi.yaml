@@ -558,6 +558,7 @@ components:
             message: {type: string}
             restored: {type: boolean, description: The token is from before a restore of the cluster.}
             next-renewal-in-ms: {$ref: "#/components/schemas/Number"}
+            shared-renewal-in-ms: {$ref: "#/components/schemas/Number"}
             retry-after-ms: {$ref: "#/components/schemas/Number"}
             operation-id: {type: string}
             not-after-ms: {$ref: "#/components/schemas/Number"}

@@ -83,6 +83,8 @@ class Answer:
     remaining: float = 0
     retry_after: float = 0
     is_pinned: bool = False
+    # The time from the answer until other clients renew their leases too.
+    shared_renewal: float = inf
 
 
 @dataclass(slots=True)
@@ -158,6 +160,8 @@ class Holding:
                 return []
             case Answer():
                 actions = self._receive(event, now)
+                if self.is_standby or self.phase == "holding":
+                    self.next_attempt = min(self.next_attempt, now + event.shared_renewal)
             case "release":
                 actions = self._release(now)
             case "abandon":

@@ -247,6 +247,8 @@ class Runner:
         self._is_latest_answered |= attempt.number == self._latest_number
         if isinstance(result, dict):
             answer = self._answer(attempt, result)
+            if "shared-renewal-in-ms" in result:
+                answer.shared_renewal = result["shared-renewal-in-ms"] / 1000
         elif isinstance(result, UnavailableError):
             self._report(UnavailableError(f"the cluster cannot serve the lease {self.name}: {result}"))
             if isinstance(result, TryAgainError):

@@ -33,6 +33,7 @@ def test_each_event_has_the_expected_actions(lines):
     attempts = {}
     for line in lines[2:]:
         time, *words = line.split("->")[0].split()
+        shared = int(words.pop().removeprefix("shared=")) / 1000 if words[-1].startswith("shared=") else None
         now = holding.deadline if words == ["timer"] else int(time) / 1000
         assert now <= holding.deadline and round(now * 1000) == int(time), line
         match words:
@@ -46,6 +47,8 @@ def test_each_event_has_the_expected_actions(lines):
                 event = WaitEnded(holding.last_wait, result == "happened")
             case _:
                 (event,) = words
+        if shared is not None:
+            event.shared_renewal = shared
         actions = holding.handle(event, now)
         attempts |= {str(each.number): each for each in actions if isinstance(each, Attempt)}
         assert ", ".join(map(describe, actions)) == line.split("->")[1].strip(), line

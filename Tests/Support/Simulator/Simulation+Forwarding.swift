@@ -239,13 +239,15 @@ extension Simulation {
         _ controller: SimulatedController
     ) {
         guard !self.random.chance(permille: self.faults.loss / 2) else { return }
+        let now = self.currentTime(controller)
+        let sharedRenewal = sent.operation.sharedRenewal(after: outcome, now: now)
         let outcome: Reply.Outcome =
             switch outcome {
             case .applied(let result?, _): .applied(result)
             case .rejected: .never
             case .applied, .unknown: .unknown
             }
-        let reply = Reply(outcome: outcome, globalTime: self.currentTime(controller))
+        let reply = Reply(outcome: outcome, globalTime: now, sharedRenewal: sharedRenewal)
         self.queue.schedule(.reply(sent.client, sent.operation.id, reply), at: self.arrival())
     }
 

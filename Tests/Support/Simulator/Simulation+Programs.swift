@@ -191,7 +191,9 @@ extension Simulation {
             program.latency.record(answer, sent: attempt.sent, now: now)
             program.holding.latency = program.latency.usual(now: now)
             program.holding.lastResult = program.latency.lastResult
-            try self.drive(program, .answered(attempt, answer))
+            let sharedRenewal = reply.sharedRenewal.map { Duration.milliseconds($0) }
+            if sharedRenewal != nil { self.report.totals[.sharedRenewals] += 1 }
+            try self.drive(program, .answered(attempt, answer, sharedRenewal: sharedRenewal))
         case .pingAnswered(let dial):
             self.recordResponse(on: dial, program)
             return try self.drive(program, .timer)
@@ -278,7 +280,7 @@ extension Simulation {
                 // The time for which the program may use the lease counts from its request. So if the program is frozen
                 // before the answer arrives, it loses that time too.
                 let requestedAt =
-                    if case .answered(let attempt, _) = event { program.virtualTime(attempt.sent) } else { self.now }
+                    if case .answered(let attempt, _, _) = event { program.virtualTime(attempt.sent) } else { self.now }
                 try self.use(token, requestedAt: requestedAt, until: program.virtualTime(safeUntil), program)
                 if program.key.isSession { try self.extendSession(of: program, until: safeUntil, version: version) }
             case .lose:

@@ -62,6 +62,7 @@ package final class Simulation {
         }
         var outcome: Outcome
         var globalTime: GlobalTime
+        var sharedRenewal: UInt64?
     }
 
     let options: SimulationOptions

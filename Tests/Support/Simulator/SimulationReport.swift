@@ -163,6 +163,7 @@ package struct SimulationTotals: Sendable, Hashable {
         case rejectedByOutbox = "rejected by the outbox"
         case requestsToOutdatedControllers = "requests to outdated controllers"
         case delayedRenewals = "delayed renewals"
+        case sharedRenewals = "shared renewals"
         case pipelinedEntries = "pipelined entries"
         case programTenures = "tenures of programs"
         case sessionTenures = "tenures in sessions of programs"

@@ -120,10 +120,12 @@ extension FacadeCall {
             // Do not encode the response or log here, because the current thread is often Raft's event loop, which must
             // not be blocked. The closure runs later, on the event loop of the connection.
             let result = RPCResult.writing { text in
+                let now: GlobalTime? = services.globalTime
+                let sharesRenewals: Bool = services.raft.current?.read { $0.sharesRenewals } == true
                 text.writeResults(
                     operations.indices,
                     invalid,
-                    globalTime: services.globalTime,
+                    globalTime: now,
                     lastID: services.currentIdentity.lastID,
                     // Send the leader's address, so that the client can send later calls directly to the leader. Send
                     // it only to clients that have asked for brief results. These are the client libraries, and no
@@ -131,7 +133,12 @@ extension FacadeCall {
                     // and need not be fast.
                     leader: client.wantsBriefResults && operations.first?.kind != .extend ? services.otherLeader : nil
                 ) {
-                    $0.writeOutcome(outcomes[$1], of: operations[$1], isBrief: client.wantsBriefResults)
+                    $0.writeOutcome(
+                        outcomes[$1],
+                        of: operations[$1],
+                        isBrief: client.wantsBriefResults,
+                        now: sharesRenewals ? now : nil
+                    )
                 }
             }
             guard isAudited else { return reply.complete(.success(result)) }

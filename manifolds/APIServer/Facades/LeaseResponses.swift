@@ -121,21 +121,29 @@ extension JSONWriter {
 
     /// Appends the result of one operation, as a JSON object.
     ///
-    /// - Parameter isBrief: see `APIClient.wantsBriefResults`.
+    /// - Parameters:
+    ///   - isBrief: see `APIClient.wantsBriefResults`.
+    ///   - now: the global time, if the result may name a moment for the next renewal.
     package mutating func writeOutcome(
         _ outcome: OperationOutcome,
         of operation: LeaseOperation,
-        isBrief: Bool = false
+        isBrief: Bool = false,
+        now: GlobalTime? = nil
     ) {
-        guard isBrief, case .applied(.granted(let grant), _) = outcome, !grant.ignoresValue(of: operation) else {
-            return self.writeCompleteOutcome(outcome, of: operation)
+        if isBrief, case .applied(.granted(let grant), _) = outcome, !grant.ignoresValue(of: operation) {
+            self.writeStaticString("{\"outcome\":\"applied\"")
+            self.writeTerms(of: grant)
+            if operation.needsRenewal { self.writeNextRenewal(of: grant) }
+        } else {
+            self.writeCompleteOutcome(outcome, of: operation)
         }
-        self.writeStaticString("{\"outcome\":\"applied\"")
-        self.writeTerms(of: grant)
-        if operation.needsRenewal { self.writeNextRenewal(of: grant) }
+        if let now, let delay: UInt64 = operation.sharedRenewal(after: outcome, now: now) {
+            self.writeMember(",\"shared-renewal-in-ms\":", delay)
+        }
         self.writeStaticString("}")
     }
 
+    /// Appends a result without its closing brace.
     private mutating func writeCompleteOutcome(_ outcome: OperationOutcome, of operation: LeaseOperation) {
         self.writeMember("{\"lease\":", operation.command.key?.name ?? "")
         var id = operation.id
@@ -160,7 +168,6 @@ extension JSONWriter {
         self.writeHexadecimal(id)
         self.writeStaticString("\"")
         if let notAfter { self.writeMember(",\"not-after-ms\":", notAfter.milliseconds) }
-        self.writeStaticString("}")
     }
 
     private mutating func writeRejection(_ rejection: Rejection) {

@@ -23,13 +23,19 @@ struct LeaseHoldingTests {
         var holding = LeaseHolding(terms: terms, waiting: options["waiting"], seed: 1, now: .zero)
         var (attempts, wait) = ([String: LeaseHolding.Attempt](), LeaseHolding.Wait.granted)
         for line in lines.dropFirst() {
-            let words = line.split(separator: " ").prefix { $0 != "->" }
+            var words = Array(line.split(separator: " ").prefix { $0 != "->" })
+            let shared = words.last?.hasPrefix("shared=") == true ? try duration(words.removeLast().dropFirst(7)) : nil
             let deadline = holding.deadline ?? .seconds(Int32.max)
             let now = words[1] == "timer" ? deadline : try duration(words[0])
             try #require(now <= deadline && milliseconds(now) == Int(words[0]), "\(line)")
             let event: LeaseHolding.Event =
                 switch words[1] {
-                case "answer": .answered(try #require(attempts[String(words[2])]), try answer(Array(words[3...])))
+                case "answer":
+                    .answered(
+                        try #require(attempts[String(words[2])]),
+                        try answer(Array(words[3...])),
+                        sharedRenewal: shared
+                    )
                 case "wait-ended": .waitEnded(wait, hasHappened: words[2] == "happened")
                 case "release": .release
                 default: .timer

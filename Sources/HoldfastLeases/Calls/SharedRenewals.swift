@@ -1,0 +1,25 @@
+// Renewals that arrive together share a log entry. So the answers of all controllers name the same moments for them:
+// the multiples of a third of the requested duration, in global time.
+
+extension LeaseState {
+    /// Whether answers name the moments for renewals. More clients would cause a burst, and share entries anyway.
+    package var sharesRenewals: Bool { self.count + self.candidateCount <= 500 }
+}
+
+extension LeaseOperation {
+    /// Returns the milliseconds from `now` until the moment at which to repeat this operation. That is at most a third
+    /// of the duration for a holder, and two thirds for a standby.
+    package func sharedRenewal(after outcome: OperationOutcome, now: GlobalTime) -> UInt64? {
+        guard let duration: UInt64 = self.command.milliseconds, duration > 0 else { return nil }
+        let thirds: UInt64
+        switch (outcome, self.command) {
+        // An overloaded cluster grants more than the duration, because it needs fewer renewals.
+        case (.applied(.granted(let grant), _), _) where grant.remainingMilliseconds <= duration: thirds = 1
+        case (.applied(.held, _), .candidate) where self.token != nil: thirds = 2
+        default: return nil
+        }
+        // Count from a multiple of the duration, so that rounding does not add up.
+        let phase: UInt64 = now.milliseconds % duration
+        return ((3 * phase / duration + thirds) * duration + 2) / 3 - phase
+    }
+}

@@ -1,0 +1,39 @@
+import HoldfastLeases
+import Testing
+
+@Suite struct SharedRenewalTests {
+    private var scene = Scene()
+
+    @Test("holders get the same moments, at most a third of the duration ahead", arguments: [2_000, 10_000, 30_000])
+    mutating func holders(duration: UInt64) throws {
+        let renewal = self.scene.operation(.extend(key("db"), holder: "a", milliseconds: duration))
+        var moments: Set<UInt64> = []
+        for now in 7 * duration..<8 * duration {
+            let outcome = OperationOutcome.applied(granted("a", 1, duration), index: 1)
+            let delay = renewal.sharedRenewal(after: outcome, now: at(now)) ?? 0
+            try check(delay > 0 && delay <= duration / 3 + 1, "at \(now)")
+            moments.insert(now + delay)
+        }
+        #expect(moments.count == 3 && moments.contains(8 * duration))
+    }
+
+    @Test("a standby shares the moments of holders, but a short candidacy and a prolonged grant do not")
+    mutating func others() {
+        var claim = self.scene.operation(
+            .candidate(key("db"), holder: "b", milliseconds: 60_000, priority: 0, requestsHandover: false)
+        )
+        let denied = OperationOutcome.applied(held("a", 1, 5_000), index: 1)
+        #expect(claim.sharedRenewal(after: denied, now: at(125_000)) == nil)
+        claim.token = FencingToken(1)
+        #expect(claim.sharedRenewal(after: denied, now: at(125_000)) == 35_000)
+        #expect(claim.sharedRenewal(after: .applied(granted("b", 2, 60_001), index: 1), now: at(1)) == nil)
+    }
+
+    @Test("more than 500 leases renew at their own moments")
+    mutating func manyLeases() {
+        for number in 1...500 { self.scene.claim("\(number)", by: "a") }
+        #expect(self.scene.state.sharesRenewals)
+        self.scene.claim(by: "a")
+        #expect(!self.scene.state.sharesRenewals)
+    }
+}
