@@ -69,9 +69,10 @@ final class OperationHubWorker: Worker, OperationHub {
 
     func submit(_ submissions: [Submission]) {
         let (isStopped, consumer) = self.change { state in
-            let wasEmpty = state.queue.isEmpty
+            let previous: Uptime? = state.queue.isEmpty ? nil : state.queue.proposeBy
             if !state.isStopped { state.queue.submit(submissions, now: self.timers.clock.now) }
-            return (state.isStopped, wasEmpty && !state.queue.isEmpty ? state.consumer : nil)
+            let isSooner: Bool = !state.queue.isEmpty && previous != state.queue.proposeBy
+            return (state.isStopped, isSooner ? state.consumer : nil)
         }
         if isStopped { submissions.reply(.rejected(Rejection(.stopping))) }
         consumer?.operationsAvailable()
@@ -99,6 +100,8 @@ final class OperationHubWorker: Worker, OperationHub {
     }
 
     var count: Int { self.length.load(ordering: .acquiring) }
+
+    var proposeBy: Uptime { self.state.withLock { $0.queue.proposeBy } }
 
     func nextBatch(limit: Int, byteLimit: Int, now: Uptime) -> SubmissionBatch {
         self.change { $0.queue.takeBatch(limit: limit, byteLimit: byteLimit, now: now) }

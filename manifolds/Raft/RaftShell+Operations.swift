@@ -44,7 +44,9 @@ extension RaftShell {
     func proposeNextBatch() {
         let (queue, limits) = (self.parts.operations, self.parts.limits)
         let queued = queue.count
-        guard !self.isClosed, let time = self.proposer.nextProposal(queued: queued) else { return }
+        guard !self.isClosed, let time = self.proposer.nextProposal(queued: queued, proposeBy: queue.proposeBy) else {
+            return
+        }
         let now = Uptime.sinceBoot()
         guard time <= now else {
             guard self.proposalTimer == nil else { return }

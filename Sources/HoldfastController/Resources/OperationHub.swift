@@ -21,6 +21,8 @@ package protocol OperationHub: Sendable {
     func nextBatch(limit: Int, byteLimit: Int, now: Uptime) -> SubmissionBatch
     /// The number of queued operations and reads. Cheap to read.
     var count: Int { get }
+    /// The time until which the queued operations may wait for others.
+    var proposeBy: Uptime { get }
     /// Rejects everything that is queued. Raft calls this on a follower, because only the leader can propose log
     /// entries.
     func rejectAll(_ rejection: Rejection)
@@ -32,7 +34,7 @@ package protocol OperationHub: Sendable {
 
 /// Takes operations from the `OperationHub` and proposes them as log entries.
 package protocol OperationConsumer: AnyObject, Sendable {
-    /// Called when a submission is added to the empty queue, and when this consumer is attached to a
-    /// queue that is not empty. The call can come from any thread and must not block.
+    /// Called when a submission is added to the empty queue or makes `proposeBy` earlier, and when this consumer is
+    /// attached to a queue that is not empty. The call can come from any thread and must not block.
     func operationsAvailable()
 }

@@ -16,6 +16,9 @@ package struct Assessment: Sendable, Hashable {
         /// A renewal that arrives with enough time to spare, or a request to stay a candidate for a lease. The value is
         /// the remaining time of the lease or the candidacy, in milliseconds.
         case routine(UInt64)
+        /// A routine operation that has arrived at a moment at which other clients renew too. Instead of each
+        /// controller, the leader collects these operations, for at most this time.
+        case shared(Duration)
     }
 
     package var operationClass: OperationClass
@@ -91,7 +94,7 @@ extension LeaseState {
         if !isHolder, case .candidate(_, let holder, _, _, requestsHandover: false) = operation.command,
             case .time(let end)? = self.table.candidates.find(holder, for: key)?.candidate.end
         {
-            assessment.urgency = .routine(self.remaining(end))
+            assessment.urgency = self.routine(operation, remaining: self.remaining(end))
         }
         guard isHolder, operation.token?.rawValue ?? lease.token == lease.token else { return assessment }
         // If the operation would change nothing, leave it at the low priority. Otherwise a client could send it any
@@ -110,9 +113,14 @@ extension LeaseState {
         let percent = operation.kind == .extend && !key.isSession ? self.durationPercent : 100
         assessment.isDue = remaining * 400 / 3 / requested <= percent
         if assessment.isDue, lease.token <= self.tokenBySecond(at: self.currentTime).previous.rawValue {
-            assessment.urgency = remaining * 5 >= requested * 2 ? .routine(remaining) : .late(remaining)
+            assessment.urgency =
+                remaining * 5 >= requested * 2 ? self.routine(operation, remaining: remaining) : .late(remaining)
         }
         return assessment
+    }
+
+    private func routine(_ operation: LeaseOperation, remaining: UInt64) -> Assessment.Urgency {
+        self.sharedDelay(of: operation, remaining: remaining).map { .shared($0) } ?? .routine(remaining)
     }
 
     /// Returns false if an operation would not change the held lease in `slot`, because the operation is too late,

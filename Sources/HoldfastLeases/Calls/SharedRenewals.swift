@@ -23,3 +23,15 @@ extension LeaseOperation {
         return ((3 * phase / duration + thirds) * duration + 2) / 3 - phase
     }
 }
+
+extension LeaseState {
+    /// Returns how long the leader may wait for other renewals, if this one has arrived at a shared moment.
+    func sharedDelay(of operation: LeaseOperation, remaining: UInt64) -> Duration? {
+        guard self.sharesRenewals, let duration: UInt64 = operation.command.milliseconds, duration > 0 else {
+            return nil
+        }
+        // Accept the time from 20 ms before a moment to 80 ms after it. Clients collect renewals for up to 50 ms.
+        let phase: UInt64 = 3 * (self.currentTime.advanced(byMilliseconds: 20).milliseconds % duration) % duration / 3
+        return phase <= 100 ? .milliseconds(min((max(remaining, 1_000) - 1_000) / 8, 60)) : nil
+    }
+}

@@ -26,7 +26,7 @@ extension Simulation {
     /// The virtual time at which the leader may propose its queued operations; see `Proposer.nextProposal`.
     func nextProposal(_ controller: SimulatedController) -> Uptime? {
         controller.proposer.nextProposal(queued: controller.operations.count).map {
-            self.uptime + ($0 - self.reading(controller))
+            max(self.uptime + ($0 - self.reading(controller)), controller.operations.proposeBy)
         }
     }
 

@@ -170,7 +170,7 @@ package struct Outbox: Sendable {
     private func sendBy(_ entry: OpenCall.Entry, timeout: Duration, callerWasIdle: Bool) -> Uptime {
         let (remaining, isRoutine): (UInt64, Bool)
         switch entry.assessment.urgency {
-        case .immediate: return .zero
+        case .immediate, .shared: return .zero
         case .late(let milliseconds): (remaining, isRoutine) = (milliseconds, false)
         case .routine(let milliseconds): (remaining, isRoutine) = (milliseconds, true)
         }

@@ -17,6 +17,9 @@ extension OperationQueue<Submission> {
     /// Queues or rejects each submission. Call `takeReplies` afterwards to get the rejections.
     package mutating func submit(_ submissions: [Submission], now: Duration) {
         for submission in submissions {
+            let latest: Duration =
+                if case .shared(let delay) = submission.assessment.urgency { now + delay } else { .zero }
+            self.proposeBy = self.isEmpty ? latest : min(self.proposeBy, latest)
             let isRenewal = submission.assessment.operationClass == .extend
             let operation = QueuedOperation(
                 submission.assessment,

@@ -56,6 +56,8 @@
 /// methods, call `takeRejected()` and send the rejections to the clients.
 @usableFromInline package struct OperationQueue<Payload: QueuedPayload>: Sendable {
     @usableFromInline var scheduler: OperationScheduler
+    /// The time until which the leader may wait for more renewals; see `Assessment.Urgency.shared`.
+    package internal(set) var proposeBy: Duration = .zero
     /// The payload of each queued operation, indexed by the operation's slot in `scheduler`.
     @usableFromInline var payloads: ContiguousArray<Payload?> = []
     @usableFromInline var rejected: [(payload: Payload, rejection: QueueRejection)] = []

@@ -107,9 +107,11 @@ package struct Proposer: Sendable {
 
     /// Returns the earliest time at which to propose the `queued` operations. Nil if there are none, if this controller
     /// cannot propose, or if an entry in flight must end first.
-    package func nextProposal(queued: Int) -> Duration? {
+    ///
+    /// - Parameter proposeBy: the value of `OperationQueue.proposeBy`.
+    package func nextProposal(queued: Int, proposeBy: @autoclosure () -> Duration = .zero) -> Duration? {
         guard self.mayPropose, queued > 0 else { return nil }
-        return self.pipeline.nextProposal(queued: queued, limit: self.operationLimit)
+        return self.pipeline.nextProposal(queued: queued, limit: self.operationLimit).map { max($0, proposeBy()) }
     }
 
     /// Returns an entry for submissions from the queue, or nil if there are none. Call this only when `nextProposal`

@@ -29,6 +29,25 @@ import Testing
         #expect(claim.sharedRenewal(after: .applied(granted("b", 2, 60_001), index: 1), now: at(1)) == nil)
     }
 
+    @Test("the leader collects the renewals of a shared moment, until another operation arrives")
+    mutating func collecting() {
+        self.scene.claim(by: "a", for: 30_000, clock: 10_000)
+        let renewal = self.scene.operation(.extend(key("db"), holder: "a", milliseconds: 30_000))
+        var queue = OperationQueue<Submission>()
+        func submit(at time: UInt64, _ operation: LeaseOperation?) -> Duration {
+            self.scene.state.estimatedTime = at(time)
+            let assessment = self.scene.state.assess(operation)
+            let submission = Submission(operation: operation, assessment: assessment, deadline: .seconds(60)) { _ in }
+            queue.submit([submission], now: .milliseconds(time))
+            return queue.proposeBy
+        }
+        #expect(submit(at: 20_001, renewal) == .milliseconds(20_061))
+        #expect(submit(at: 20_050, renewal) == .milliseconds(20_061))
+        #expect(submit(at: 20_055, nil) == .zero)
+        _ = queue.takeBatch(limit: 10, byteLimit: 1 << 20, now: .milliseconds(20_055))
+        #expect(submit(at: 20_081, renewal) == .zero, "a renewal at another time does not wait")
+    }
+
     @Test("more than 500 leases renew at their own moments")
     mutating func manyLeases() {
         for number in 1...500 { self.scene.claim("\(number)", by: "a") }

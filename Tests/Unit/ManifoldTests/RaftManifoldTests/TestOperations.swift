@@ -6,6 +6,7 @@ import NIOPosix
 
 /// An `OperationHub` (the queue through which lease operations reach Raft) that accepts any number of operations.
 final class TestOperations: OperationHub {
+    var proposeBy: Duration { .zero }
     private struct State {
         var queue: [Submission] = []
         var consumer: (any OperationConsumer)?

@@ -64,6 +64,7 @@ final class FakeEngine: EngineAccess {
 
 /// A fake `OperationHub` (the queue through which lease operations reach Raft) that ignores all operations.
 struct FixedOperations: OperationHub {
+    var proposeBy: Duration { .zero }
     func submit(_ submissions: [Submission]) {}
     func attach(_ consumer: any OperationConsumer) {}
     func detach(_ consumer: any OperationConsumer) {}

@@ -6,6 +6,7 @@ import HoldfastUtilities
 /// that a test can reply to them later. If `isRefused` returns `true` for an operation, the hub rejects it immediately
 /// instead.
 final class HeldOperations: OperationHub {
+    var proposeBy: Duration { .zero }
     private struct State: Sendable {
         var held: [Submission] = []
         var submitted = 0

@@ -6,6 +6,7 @@ import HoldfastUtilities
 /// A fake `OperationHub` (the queue through which lease operations reach Raft) that stores submissions, so that the
 /// test can reply to them.
 final class FakeOperations: OperationHub {
+    var proposeBy: Duration { .zero }
     private let submitted = Locked<[Submission]>([])
 
     /// One submission for each operation and each read.
