@@ -74,15 +74,16 @@ struct HealthMonitorWorker: Worker {
             let health = ControllerHealth(raft: self.raft.current?.status, outages: outages)
             reports.event(for: health)?.log(to: context.logger)
             if health.outages.contains(where: \.worker.isLeaderDuty) { await self.handOver() }
-            try await context.clock.sleep(for: .seconds(1))
+            try await context.clock.sleepUntilNextSecond()
         }
     }
 
     private func workersThatAreDown() async -> [WorkerOutage] {
-        guard await self.engine.state == .running else { return [] }
+        let report: EngineReport = await self.engine.report()
+        guard report.state == .running else { return [] }
         let status = self.raft.current?.status
         var down: [WorkerOutage] = []
-        for worker in EssentialWorker.allCases {
+        for worker in EssentialWorker.allCases where report[worker.rawValue]?.state != .ready {
             // Skip workers that are not expected to run. The worker that advances global time runs only on the leader.
             // The worker that receives operations from followers is not needed in a cluster of one controller.
             if worker == .clockUpdater, status?.isServing != true { continue }
@@ -125,7 +126,7 @@ struct HealthMonitorWorker: Worker {
             if let statistics = self.leases.current?.statistics {
                 overload.event(for: statistics, now: .sinceBoot())?.log(to: context.logger)
             }
-            try await context.clock.sleep(for: .seconds(1))
+            try await context.clock.sleepUntilNextSecond()
         }
     }
 

@@ -42,7 +42,7 @@ struct PeerLinksWorker: ReportingWorker {
     private func followAuthorities(_ context: WorkerContext) async throws {
         var last = self.certificates.current
         while true {
-            try await context.clock.sleep(for: .seconds(1))
+            try await context.clock.sleepUntilNextSecond()
             let current = self.certificates.current
             if current.hasRemovedAuthority(since: exchange(&last, with: current)) { self.links.reconnect() }
         }

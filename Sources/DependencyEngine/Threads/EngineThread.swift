@@ -45,8 +45,16 @@ final class EngineThread: SerialExecutor {
     ///
     /// - Returns: The id for `cancel`.
     func call(after delay: Duration, _ body: @escaping @Sendable () -> Void) -> TimerID {
-        let time = Uptime.sinceBoot() + min(delay, .longestDelay)
-        return self.change { $0.timers.insert(body, at: time) }
+        let now: Uptime = .sinceBoot()
+        let time = now + min(delay, .longestDelay)
+        // The thread wakes for an earlier timer anyway.
+        let (timer, wakes): (TimerID, Bool) = self.state.withLock { state in
+            let wakes: Bool = state.isSleeping && state.timers.nextTime.map { $0 <= now || time < $0 } ?? true
+            if wakes { state.isSleeping = false }
+            return (state.timers.insert(body, at: time), wakes)
+        }
+        if wakes { self.wakeUp.signal() }
+        return timer
     }
 
     /// Prevents a delayed call. Has no effect if the call has already begun.
