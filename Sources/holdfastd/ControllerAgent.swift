@@ -95,7 +95,7 @@ extension ControllerAgent {
         api.socket = PassedDescriptor.all.first?.descriptor
         var raft = RaftOptions(
             electionTimeout: .milliseconds(configuration.raft.electionTimeoutMilliseconds),
-            heartbeat: .milliseconds(configuration.raft.heartbeatMilliseconds),
+            heartbeat: configuration.raft.heartbeat,
             snapshotThreshold: configuration.raft.snapshotThreshold,
             trailingEntries: configuration.raft.trailingEntries,
             batchOperations: configuration.batchOperations,

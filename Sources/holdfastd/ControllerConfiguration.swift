@@ -13,9 +13,12 @@ package struct ControllerConfiguration: AgentSettings {
 
     struct Raft: Codable, Equatable {
         @InRange(50...60_000) var electionTimeoutMilliseconds = 400
-        @InRange(10...5_000) var heartbeatMilliseconds = 50
+        @InRange(10...5_000) var heartbeatMilliseconds = 100
         @InRange(16...10_000_000) var snapshotThreshold = 8_192
         @InRange(0...10_000_000) var trailingEntries = 10_000
+
+        /// A short election time-out shortens the default heartbeat too.
+        var heartbeat: Duration { .milliseconds(min(self.heartbeatMilliseconds, self.electionTimeoutMilliseconds / 3)) }
 
         enum CodingKeys: String, CodingKey {
             case electionTimeoutMilliseconds = "election-timeout-ms"
@@ -211,7 +214,8 @@ package struct ControllerConfiguration: AgentSettings {
             #""fault-injection-append-ms" needs "fault-injection": true, which is for drills only"#
         )
         try require(
-            self.raft.electionTimeoutMilliseconds >= 3 * self.raft.heartbeatMilliseconds,
+            self.raft.electionTimeoutMilliseconds >= 3 * self.raft.heartbeatMilliseconds
+                || self.raft.heartbeatMilliseconds == Raft().heartbeatMilliseconds,
             #""raft.election-timeout-ms" must be at least three times "raft.heartbeat-ms", which is \#(self.raft.heartbeatMilliseconds)"#
         )
     }
