@@ -75,9 +75,8 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
 
     /// The file that `loadFromEnvironment` reads.
     package static var defaultPath: String? {
-        let environment = ProcessInfo.processInfo.environment
-        if let path = environment["HOLDFAST_CONFIG"], !path.isEmpty { return path }
-        return [environment["HOME"].map { "\($0)/.config" }, "/etc", "/var/lib"]
+        if let path = getenv("HOLDFAST_CONFIG"), path.pointee != 0 { return String(cString: path) }
+        return [getenv("HOME").map { "\(String(cString: $0))/.config" }, "/etc", "/var/lib"]
             .compactMap { $0.map { "\($0)/holdfast/client.json" } }.first { access($0, F_OK) == 0 }
     }
 

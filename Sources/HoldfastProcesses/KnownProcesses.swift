@@ -17,6 +17,7 @@ struct KnownProcesses {
     /// process after the original one has ended.
     private var processes: [pid_t: (process: Descendant, descriptor: Int32)] = [:]
     private var search: (tree: ProcessTree, found: [Descendant], processorTime: Duration)?
+    private var nextTree: ProcessTree = .init()
     /// The pauses between searches. They begin short and then grow, because most programs start their processes early.
     private var pauses = ExponentialBackoff(first: .milliseconds(20), longest: .milliseconds(500))
     /// When the caller should call `continueSearch`.
@@ -41,7 +42,7 @@ struct KnownProcesses {
     /// Continues the search for a short time. Returns all processes if the search is now complete, and nil otherwise.
     mutating func continueSearch() -> [Descendant]? {
         if self.search == nil { self.isSearchRequested = false }
-        var search = self.search.take() ?? (ProcessTree(), [], .zero)
+        var search = self.search.take() ?? (self.nextTree, [], .zero)
         let (start, end) = (Self.processorTime, Uptime.sinceBoot() + Self.longestStep)
         steps: while true {
             switch search.tree.step() {
@@ -56,6 +57,7 @@ struct KnownProcesses {
             self.search = search
             return nil
         }
+        self.nextTree = search.tree.repeated()
         let found = Set(search.found.map(\.id))
         for (id, known) in self.processes where !found.contains(id) && !Self.exists(known.descriptor) {
             close(known.descriptor)

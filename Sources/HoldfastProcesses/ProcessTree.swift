@@ -115,6 +115,16 @@ package struct ProcessTree: Sequence, IteratorProtocol {
         self.deadline = deadline
     }
 
+    /// Returns a new search that need not read this process's status again. It lists only the children of the main
+    /// thread, which starts a guard's program and adopts its orphans.
+    func repeated() -> ProcessTree {
+        var tree: ProcessTree = .init()
+        guard let folder: String = self.folders.first else { return tree }
+        tree.add([folder], from: nil)
+        (tree.namespaceIndex, tree.position, tree.current) = (self.namespaceIndex, 1, (nil, folder, [folder]))
+        return tree
+    }
+
     /// Returns the next descendant. The search has already listed its children, so the caller can kill it without
     /// losing track of them.
     package mutating func next() -> Descendant? {

@@ -168,11 +168,17 @@ extension LeaseRun {
     /// Warns if the command still runs a second after a lease was lost. This happens if one of its processes cannot be
     /// killed.
     private func reportSurvivors(of held: [HeldLease], _ status: RunStatus) async throws {
-        var lost: HeldLease?
-        while lost?.isSafe != false {
-            lost = held.first { !$0.isSafe }
-            try await Task.sleep(for: .seconds(1), clock: .continuous)
+        let lost: HeldLease? = try await withThrowingTaskGroup { group in
+            for lease in held {
+                group.addTask {
+                    try await lease.untilLost()
+                    return lease
+                }
+            }
+            defer { group.cancelAll() }
+            return try await group.next()
         }
+        try await Task.sleep(for: .seconds(1), clock: .continuous)
         let reason = "the lease \(lost?.lease ?? "") was lost, but a process of the command is still running"
         self.report(RunStatus(state: .lost, leases: status.leases, reason: reason))
     }
