@@ -81,6 +81,14 @@ public final class LeaseClient: Sendable {
         await self.monitor.flush(on: self.loop)
     }
 
+    /// Begins to connect, so that the first call finds a connection.
+    package func beginConnecting() {
+        self.loop.start {
+            await self.waitForNames()
+            _ = try? await self.connector.connection()
+        }
+    }
+
     /// Waits until DNS has returned an IP address for at least one controller, or until all look-ups have failed.
     package func waitForNames() async {
         await HostResolver.shared.waitForAny(of: self.configuration.controllers, on: self.loop.eventLoop)

@@ -26,11 +26,13 @@ struct Holdfast: AsyncParsableCommand {
         ]
     )
 
-    static func main() async {
+    @MainActor static func main() async {
         let arguments = CommandLine.arguments
-        if let socket = arguments.last.flatMap({ Int32($0) }) {
-            if arguments.first == CommandGuard.name { CommandGuard.main(socket: socket) }
-            if arguments.first == CommandProbe.guardName { CommandProbe.runGuard(socket: socket) }
+        if arguments.first == CommandProbe.guardName, let socket = arguments.last.flatMap({ Int32($0) }) {
+            CommandProbe.runGuard(socket: socket)
+        }
+        if arguments.dropFirst().starts(with: ["lease", "run"]), arguments.contains("--") {
+            await LeaseRun.runIfValid(Array(arguments.dropFirst(3)))
         }
         Self.exitIfSubcommandIsUnknown()
         await Self.main(nil)
@@ -115,21 +117,29 @@ extension ClientConfiguration {
 /// Creates a client with the user's configuration file, passes it to `body`, and then closes it.
 ///
 /// The file is read again every two seconds, so that long-running commands use new addresses and tokens.
-func withClient<Value: Sendable>(_ body: (LeaseClient) async throws -> Value) async throws -> Value {
-    let client = try LeaseClient(.loadForCommand())
+///
+/// - Parameter existing: a client to use instead, which stays open until the process ends.
+func withClient<Value: Sendable>(using existing: LeaseClient? = nil, _ body: (LeaseClient) async throws -> Value)
+    async throws -> Value
+{
+    let client = try existing ?? LeaseClient(.loadForCommand())
     // Resolve the controllers' host names first, so that slow DNS does not use up the time limit of the first call.
     await client.waitForNames()
     let updates = Task { try await client.followConfigurationFile(clock: .continuous) }
     defer { updates.cancel() }
     let result: Result<Value, any Error>
     do { result = .success(try await body(client)) } catch { result = .failure(error) }
-    await closeQuickly(client)
+    if existing == nil { await closeQuickly(client) }
     return try result.get()
 }
 
 /// Calls `body` with the store that the environment selects, or else with a client.
-func withLeaseSource<Value: Sendable>(_ body: (LeaseSource) async throws -> Value) async throws -> Value {
-    guard let name = ServiceLease.storeName else { return try await withClient { try await body(.cluster($0)) } }
+func withLeaseSource<Value: Sendable>(using existing: LeaseClient? = nil, _ body: (LeaseSource) async throws -> Value)
+    async throws -> Value
+{
+    guard let name = ServiceLease.storeName else {
+        return try await withClient(using: existing) { try await body(.cluster($0)) }
+    }
     return try await body(.store(LeaseSource.store(named: name)))
 }
 

@@ -212,6 +212,8 @@ bool holdfast_process_exists(int descriptor) { return syscall(SYS_pidfd_send_sig
 
 pid_t holdfast_fork(void) { return fork(); }
 
+void holdfast_replace_arguments(const char *name, long size) { strncpy(program_invocation_name, name, size - 1); }
+
 const char *holdfast_signal_name(int number) { return sigabbrev_np(number); }
 
 int holdfast_realtime_signal(int offset) { return offset >= 0 && offset <= SIGRTMAX - SIGRTMIN ? SIGRTMIN + offset : -1; }

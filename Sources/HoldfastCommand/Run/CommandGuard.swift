@@ -37,7 +37,10 @@ struct CommandGuard {
 
     static func main(socket descriptor: Int32) -> Never {
         holdfast_set_name(Self.name)
-        _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC)
+        let size: Int = CommandLine.arguments.indices.reduce(0) {
+            $0 + 1 + (CommandLine.unsafeArgv[$1].map { strlen($0) } ?? 0)
+        }
+        holdfast_replace_arguments(Self.name, size)
         var socket = MessageSocket(descriptor)
         if let job = socket.receiveOne(Job.self) {
             var commandGuard = CommandGuard(job: job)

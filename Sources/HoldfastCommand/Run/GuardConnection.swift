@@ -18,16 +18,13 @@ struct GuardConnection: Sendable {
     /// Work on this thread runs only after the guard process has ended, because its first closure waits for that.
     private let afterGuard = SerialThread(name: "after guard")
 
-    /// Starts the guard. Call this before opening any file or connection, so that the command inherits only the file
-    /// descriptors that the user has passed to `lease run`.
+    /// Forks the guard. Call this before starting any thread. Also call it before opening any file or connection, so
+    /// that the command inherits only the file descriptors that the user has passed to `lease run`.
     init() throws {
         guard ProcessTree.isAvailable else {
             throw CommandError(
                 "cannot find the processes of a command: mount /proc, and use a kernel with CONFIG_PROC_CHILDREN"
             )
-        }
-        guard [self.thread, self.reads, self.afterGuard, Notices.thread].allSatisfy({ $0.start() }) else {
-            throw CommandError("cannot start a thread", errno: EAGAIN)
         }
         self.otherChildren = Set(ProcessTree().map(\.id))
         holdfast_adopt_orphans()
@@ -35,8 +32,18 @@ struct GuardConnection: Sendable {
         guard let (own, other) = socketPair() else { throw CommandError("cannot create a socket", errno: errno) }
         defer { close(other) }
         self.socket = MessageSocket(own)
-        guard let process = startOwnProgram(as: CommandGuard.name, passing: other) else {
-            throw CommandError("cannot start the process \(CommandGuard.name)", errno: errno)
+        var (all, previous): (sigset_t, sigset_t) = (.init(), .init())
+        sigfillset(&all)
+        pthread_sigmask(SIG_SETMASK, &all, &previous)
+        let (process, problem): (pid_t, Int32) = (holdfast_fork(), errno)
+        if process == 0 {
+            close(own)
+            CommandGuard.main(socket: other)
+        }
+        pthread_sigmask(SIG_SETMASK, &previous, nil)
+        guard process > 0 else { throw CommandError("cannot start the process \(CommandGuard.name)", errno: problem) }
+        guard [self.thread, self.reads, self.afterGuard, Notices.thread].allSatisfy({ $0.start() }) else {
+            throw CommandError("cannot start a thread", errno: EAGAIN)
         }
         self.afterGuard.async { Self.reap(until: process) }
     }

@@ -1,3 +1,4 @@
+import ArgumentParser
 import Glibc
 import HoldfastCProcess
 import HoldfastClient
@@ -21,9 +22,30 @@ extension LeaseRun {
         case blocked(isStopping: Bool)
     }
 
-    func execute() async throws -> Int32 {
+    /// Carries out the command and exits. Returns if the arguments are not valid, or ask for help. The caller must then
+    /// parse them with all commands, which takes longer, but gives the right messages.
+    ///
+    /// Call this before the process has started any thread.
+    @MainActor static func runIfValid(_ arguments: [String]) async {
+        let commandGuard: Result<GuardConnection, any Error> = Result { try GuardConnection() }
+        // Connect while the arguments are parsed. After an error, `withClient` tries again and reports it.
+        let client: Task<LeaseClient?, Never> = Task.detached {
+            guard case .success = commandGuard, let client = try? LeaseClient(.loadForCommand()) else { return nil }
+            client.beginConnecting()
+            return client
+        }
+        guard let command: LeaseRun = try? Self.parse(arguments) else { return }
+        do { _exit(try await command.execute(commandGuard, client)) } catch {
+            Terminal.printError("\(error)")
+            _exit(ExitStatus.after(error))
+        }
+    }
+
+    private func execute(_ commandGuard: Result<GuardConnection, any Error>, _ client: Task<LeaseClient?, Never>)
+        async throws -> Int32
+    {
         try RunStatus(state: .waiting, reason: "the cluster has not answered yet").write(to: self.statusFile)
-        let termination = await self.outcome()
+        let termination = await self.outcome(commandGuard, client)
         Notices.flush()
         // End this process with the signal that has ended the command. Otherwise, a shell would continue its loop after
         // Ctrl-C, and systemd would not report a clean stop.
@@ -71,18 +93,22 @@ extension LeaseRun {
     }
 
     /// Claims the leases and runs the command. Returns how this process must end.
-    private func outcome() async -> Termination {
+    private func outcome(_ commandGuard: Result<GuardConnection, any Error>, _ client: Task<LeaseClient?, Never>) async
+        -> Termination
+    {
         if let (reason, status) = self.hostProblem {
             self.report(RunStatus(state: .failed, reason: reason))
             return .exited(status)
         }
         let stage = Locked(Stage.waiting)
         do {
-            let commandGuard = try GuardConnection()
+            let commandGuard = try commandGuard.get()
             let signals = try self.signals()
             let unit = UnitReporter(startTime: self.startTimeout?.duration, isProbed: self.probe != nil)
             Task { try? await unit?.run() }
-            let run = Task { try await withLeaseSource { try await self.run($0, commandGuard, unit, stage) } }
+            let run = Task {
+                try await withLeaseSource(using: client.value) { try await self.run($0, commandGuard, unit, stage) }
+            }
             Task(executorPreference: commandGuard.thread) {
                 for await (number, isForGroup) in signals {
                     let current = stage.withLock { stage in

@@ -8,7 +8,7 @@ import HoldfastUtilities
 import HoldfastWire
 
 /// The options of `holdfast lease run`. The extensions of this type carry out the command.
-struct LeaseRun: ClusterCommand {
+struct LeaseRun: ParsableCommand, Sendable {
     static let configuration = CommandConfiguration(
         commandName: "run",
         abstract: "Run a command while holding a lease.",

@@ -85,6 +85,9 @@ bool holdfast_process_exists(int descriptor);
 /* Calls fork. The caller must have only one thread. */
 int holdfast_fork(void);
 
+/* Makes `ps` and `pkill -f` see `name` instead of the command line, whose size includes each terminating zero. */
+void holdfast_replace_arguments(const char *name, long size);
+
 /* Returns the name of a standard signal without "SIG", or null. */
 const char *holdfast_signal_name(int number);
 
