@@ -2,7 +2,7 @@ package import HoldfastUtilities
 
 /// The times at which an external program that runs under a lease is sent its stop signal, and then SIGKILL. Each
 /// extension of the lease replaces them with later times.
-package struct ProgramDeadlines: Codable, Hashable, Sendable {
+package struct ProgramDeadlines: BitwiseCopyable, Hashable, Sendable {
     /// What has happened to the lease of a program.
     package enum LeaseState: Sendable {
         case held

@@ -4,14 +4,14 @@ import HoldfastUtilities
 
 /// An IPv4 or IPv6 address that is assigned to a host only while that host runs a program under a lease. The methods
 /// can block.
-package struct FloatingAddress: Codable, Sendable {
+package struct FloatingAddress: Sendable {
     /// The longest lifetime that the address gets at each renewal, in seconds. The kernel removes the address when its
     /// lifetime is over. The lifetime must be short, because the kernel does not count the time while the host is
     /// suspended.
     private static let longestLifetime: Int64 = 5
 
-    private let text: String
-    private let device: String
+    let text: String
+    let device: String
     private let bytes: [UInt8]
     private let prefix: Int32
 

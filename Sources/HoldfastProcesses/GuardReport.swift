@@ -4,7 +4,7 @@ package import HoldfastExternalPrograms
 package import HoldfastUtilities
 
 /// A message from a supervisor (an agent or `lease run`) to the guard process that has started a program.
-package enum GuardRequest: Codable, Sendable {
+package enum GuardRequest: BitwiseCopyable, Sendable {
     case event(StopRules.Event)
     /// Asks the guard to send a signal to the program's first process. Only the guard, as its parent, can be sure that
     /// the process id has not been reused.
@@ -17,7 +17,7 @@ package enum GuardRequest: Codable, Sendable {
 }
 
 /// A message from a guard to its supervisor, which is an agent or `lease run`.
-package enum GuardReport: Codable, Sendable {
+package enum GuardReport: Sendable {
     /// The program's first process has started. If the guard is killed later, the supervisor must remove the file at
     /// `notifySocket`.
     case started(pid_t, notifySocket: String?)
@@ -59,7 +59,7 @@ package enum GuardReport: Codable, Sendable {
 }
 
 /// How a program has ended.
-package struct ProgramOutcome: Codable, Sendable {
+package struct ProgramOutcome: Sendable {
     /// How the first process has ended. Nil if the program was not started.
     package var termination: Termination?
     /// How long the first process has run.
@@ -93,7 +93,7 @@ package struct ProgramOutcome: Codable, Sendable {
     }
 }
 
-/// One end of the socket between a guard and its supervisor. Each message is a line of JSON. The methods block.
+/// One end of the socket between a guard and its supervisor. Each message is a line of Base64. The methods block.
 package struct MessageSocket: Sendable {
     package let descriptor: Int32
     private var unread: [UInt8] = []
@@ -101,8 +101,8 @@ package struct MessageSocket: Sendable {
     package init(_ descriptor: Int32) { self.descriptor = descriptor }
 
     /// Sends a message. Does nothing if the other process has ended.
-    package func send(_ message: some Encodable) {
-        var bytes = ((try? JSONEncoder().encode(message)) ?? Data()) + [UInt8(ascii: "\n")]
+    package func send(_ message: some GuardMessage) {
+        var bytes = Data(message.bytes).base64EncodedData() + [UInt8(ascii: "\n")]
         while !bytes.isEmpty {
             let count = bytes.withUnsafeBytes {
                 Glibc.send(self.descriptor, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL))
@@ -117,18 +117,18 @@ package struct MessageSocket: Sendable {
 
     /// Returns up to `limit` complete messages. If none is buffered, first reads from the socket once. Returns `nil` if
     /// the other process has ended.
-    package mutating func receive<Message: Decodable>(_: Message.Type, limit: Int = .max) -> [Message]? {
+    package mutating func receive<Message: GuardMessage>(_: Message.Type, limit: Int = .max) -> [Message]? {
         if !self.hasMessage {
             guard let bytes = readBytes(from: self.descriptor) else { return nil }
             self.unread += bytes
         }
         var lines = self.unread.split(separator: UInt8(ascii: "\n"), maxSplits: limit, omittingEmptySubsequences: false)
         self.unread = Array(lines.removeLast())
-        return lines.compactMap { try? JSONDecoder().decode(Message.self, from: Data($0)) }
+        return lines.compactMap { Message(line: $0) }
     }
 
     /// Waits for the next message. Returns nil if it has another type, or if the other process has ended.
-    package mutating func receiveOne<Message: Decodable>(_: Message.Type) -> Message? {
+    package mutating func receiveOne<Message: GuardMessage>(_: Message.Type) -> Message? {
         while !self.hasMessage {
             guard let bytes = readBytes(from: self.descriptor) else { return nil }
             self.unread += bytes

@@ -13,10 +13,10 @@ package struct LaunchError: Error, CustomStringConvertible {
 }
 
 /// Everything that a guard needs to run one program.
-package struct Launch: Codable, Sendable {
+package struct Launch: Sendable {
     /// The working directory, user and limits of a program that does not share them with its supervisor. The command of
     /// `lease run` has no `Isolation`, because it must behave as if the user had started it directly.
-    package struct Isolation: Codable, Sendable {
+    package struct Isolation: Sendable {
         let directory: String?
         let user: String?
         let fileMask: mode_t?
@@ -42,7 +42,7 @@ package struct Launch: Codable, Sendable {
     ]
 
     /// The arguments as bytes, because they do not have to be UTF-8.
-    private let arguments: [Data]
+    private let arguments: [[UInt8]]
     /// The environment variables that the program gets in addition to those of its guard process.
     private let environment: [String: String]
     private let isolation: Isolation?
@@ -61,7 +61,7 @@ package struct Launch: Codable, Sendable {
         usesNotifications: Bool,
         isolation: Isolation?
     ) {
-        self.arguments = arguments.map { Data($0) }
+        self.arguments = arguments
         self.environment = environment
         self.stopping = .init(
             signal: service.stopSignal ?? SIGTERM,
@@ -187,6 +187,36 @@ package struct Launch: Codable, Sendable {
         // Make the program's user the owner of the pseudo-terminal, so that the program can open it as /dev/stdout.
         if isatty(STDOUT_FILENO) == 1 { _ = fchown(STDOUT_FILENO, user.credentials.user, .max) }
         return user
+    }
+}
+
+extension Launch: GuardMessage {
+    package func write(to fields: inout MessageFields) {
+        fields.add((self.allowsNewPrivileges, self.stopping, self.deadlines, self.usesNotifications))
+        fields.add(self.arguments.count)
+        for argument in self.arguments { fields.add(bytes: argument) }
+        fields.add(self.environment.count)
+        for (name, value) in self.environment { for text in [name, value] { fields.add(text: text) } }
+        fields.add(optional: self.address?.text)
+        if let address: FloatingAddress = self.address { fields.add(text: address.device) }
+        fields.add(self.isolation.map { ($0.fileMask, $0.fileLimit) })
+        guard let isolation: Isolation = self.isolation else { return }
+        for text in [isolation.directory, isolation.user] { fields.add(optional: text) }
+    }
+
+    package init(from fields: inout MessageFields) throws {
+        (self.allowsNewPrivileges, self.stopping, self.deadlines, self.usesNotifications) = try fields.take()
+        self.arguments = try (0..<fields.take(Int.self)).map { _ in try fields.takeBytes() }
+        var environment: [String: String] = [:]
+        for _ in try 0..<fields.take(Int.self) {
+            let name: String = try fields.takeText()
+            environment[name] = try fields.takeText()
+        }
+        self.environment = environment
+        self.address = try fields.takeOptional().flatMap { FloatingAddress($0, device: try fields.takeText()) }
+        self.isolation = try fields.take((mode_t?, rlim_t?)?.self).map {
+            try Isolation(directory: fields.takeOptional(), user: fields.takeOptional(), fileMask: $0, fileLimit: $1)
+        }
     }
 }
 

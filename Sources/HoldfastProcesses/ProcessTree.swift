@@ -309,7 +309,7 @@ package func readBytes(from descriptor: Int32) -> [UInt8]? {
 }
 
 /// How a process has ended.
-package enum Termination: Codable, Equatable, Sendable {
+package enum Termination: BitwiseCopyable, Equatable, Sendable {
     case exited(Int32)
     case signalled(Int32)
 

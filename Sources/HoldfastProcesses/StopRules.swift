@@ -8,7 +8,7 @@ package import HoldfastUtilities
 ///
 /// This type has no side effects. `docs/agents/programs.md` lists the rules.
 package struct StopRules {
-    package struct Options: Codable, Sendable {
+    package struct Options: BitwiseCopyable, Sendable {
         package let signal: Int32
         let signalTo: SignalScope
         /// The time from the stop signal until SIGKILL. Nil means no limit.
@@ -24,7 +24,7 @@ package struct StopRules {
         }
     }
 
-    package enum Event: Codable, Sendable {
+    package enum Event: BitwiseCopyable, Sendable {
         case stop
         /// The program has received a signal that it may survive, such as SIGINT. If its first process ends, the others
         /// must stop.
@@ -38,12 +38,12 @@ package struct StopRules {
     }
 
     /// Why the processes of a program are killed.
-    package enum KillCause: Codable, Sendable {
+    package enum KillCause: BitwiseCopyable, Sendable {
         case stopTime, deadline, request
     }
 
     /// Why the processes of a program were killed, and whether the stop signal had reached them.
-    package struct Kill: Codable, Equatable, Sendable {
+    package struct Kill: Equatable, Sendable {
         let cause: KillCause
         /// The name of a process that still ran, preferably of one that had not got the stop signal.
         var process: String?
@@ -253,7 +253,7 @@ package struct StopRules {
 }
 
 /// Which processes of a program get its stop signal. These are the values of the key `signal-to`.
-package enum SignalScope: String, Codable, CaseIterable, Sendable {
+package enum SignalScope: String, BitwiseCopyable, CaseIterable, Sendable {
     /// The first process, the commands of shells without a trap, and orphans.
     case server
     case first

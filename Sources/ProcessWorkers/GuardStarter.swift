@@ -56,10 +56,7 @@ struct GuardStarter {
         var nowhere = MessageSocket(-1)
         GuardedProgram.run(launch, supervisor: &nowhere)
         _ = FileManager.default.currentDirectoryPath.utf8CString
-        _ = try? JSONEncoder().encode([
-            GuardReport.started(0, notifySocket: ""),
-            .notification("\(ServiceMessage.parse("READY=1").count)", isFromFirst: true),
-        ])
+        _ = ServiceMessage.parse("READY=1")
     }
 
     /// Returns when the agent has closed its socket, and all programs have ended.
@@ -91,7 +88,7 @@ struct GuardStarter {
         }
         let (socket, output, errors) = attachments.descriptors
         defer { for stream in [output, errors] { close(stream) } }
-        let launch = try? JSONDecoder().decode(Launch.self, from: Data(request))
+        let launch = Launch(bytes: request)
         // If the request has arrived without its file descriptors, report the error "too many open files". That is the
         // cause, because the kernel drops a message's descriptors if the receiver has reached its limit of open files.
         errno = EMFILE

@@ -140,7 +140,7 @@ final class GuardedProcess: Sendable {
                 reportSurvivor()
             }
             await reports.forEachLine(splittingAt: .max) { line in
-                guard let report = try? JSONDecoder().decode(GuardReport.self, from: Data(line)) else { return }
+                guard let report = GuardReport(line: line) else { return }
                 switch report {
                 case .late:
                     log.enter(.stopping)

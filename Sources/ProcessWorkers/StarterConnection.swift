@@ -30,7 +30,7 @@ struct StarterConnection {
     /// Asks the `GuardStarter` process to fork a guard process for a program. The guard receives copies of the
     /// descriptors.
     static func start(_ launch: Launch, socket: Int32, output: Int32, errors: Int32) async throws {
-        let request = Array(try JSONEncoder().encode(launch))
+        let request = launch.bytes
         guard request.count <= GuardStarter.largestRequest else {
             throw ProgramError(
                 description:

@@ -21,7 +21,7 @@ struct CommandGuard {
     static let name = ProcessTree.leaseGuard
 
     /// A command with the leases that were granted for it.
-    struct Job: Codable {
+    struct Job {
         var launch: Launch
         var leases: [RunStatus.Grant]
         var duration: Duration
@@ -150,5 +150,33 @@ struct CommandGuard {
             done.signal()
         }
         done.wait()
+    }
+}
+
+extension CommandGuard.Job: GuardMessage {
+    func write(to fields: inout MessageFields) {
+        self.launch.write(to: &fields)
+        fields.add(self.leases.count)
+        for grant in self.leases {
+            for text in [grant.lease, grant.namespace, grant.holder, grant.instance] { fields.add(text: text) }
+            fields.add(optional: grant.model)
+            fields.add((grant.token, grant.slot))
+        }
+        fields.add(self.duration)
+        fields.add(optional: self.statusFile)
+    }
+
+    init(from fields: inout MessageFields) throws {
+        self.launch = try Launch(from: &fields)
+        self.leases = try (0..<fields.take(Int.self)).map { _ in try RunStatus.Grant(from: &fields) }
+        (self.duration, self.statusFile) = try (fields.take(), fields.takeOptional())
+    }
+}
+
+extension RunStatus.Grant {
+    fileprivate init(from fields: inout MessageFields) throws {
+        (self.lease, self.namespace) = try (fields.takeText(), fields.takeText())
+        (self.holder, self.instance, self.model) = try (fields.takeText(), fields.takeText(), fields.takeOptional())
+        (self.token, self.slot) = try fields.take()
     }
 }

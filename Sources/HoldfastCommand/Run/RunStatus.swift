@@ -13,7 +13,7 @@ struct RunStatus: Encodable {
     }
 
     /// One lease that the cluster has granted to `lease run`.
-    struct Grant: Codable {
+    struct Grant: Encodable {
         var lease: String
         var namespace: String
         var model: String?
