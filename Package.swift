@@ -48,11 +48,12 @@ let forPlugins: [LinkerSetting] = [.unsafeFlags(["-Xlinker", "--export-dynamic",
 /// symbols, lld removes unused code.
 let forQuickStart: [LinkerSetting] = [
     .unsafeFlags(
-        ["-static-stdlib", "-l_FoundationCShims", "-l_FoundationCollections"],
+        ["-static-stdlib", "-l_FoundationCShims", "-l_FoundationCollections"]
+            + ["-L", "\(Context.packageDirectory)/Packaging/static"],
         .when(configuration: .release)
     ),
     .unsafeFlags(
-        ["-use-ld=lld", "-Xlinker", "--no-export-dynamic", "-Xlinker", "-znow"],
+        ["-use-ld=lld", "-Xlinker", "--no-export-dynamic", "-Xlinker", "-znow", "-Xlinker", "--icf=safe"],
         .when(configuration: .release)
     ),
 ]
