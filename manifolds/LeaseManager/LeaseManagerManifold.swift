@@ -131,7 +131,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
 
     private func scheduleCheck() {
         guard !self.isStopped.load(ordering: .relaxed) else { return }
-        self.timers.schedule(at: self.now.next(multipleOf: Self.checkInterval)) { [weak self] in
+        self.timers.schedule(at: self.timers.clock.nextPoll(every: Self.checkInterval)) { [weak self] in
             self?.check()
             self?.scheduleCheck()
         }

@@ -4,7 +4,7 @@ package import HoldfastUtilities
 /// The engine's clock, with times that count from the boot of the machine. Workers pass such deadlines to Raft and to
 /// event loops.
 package struct EngineUptimeClock: UptimeClock {
-    fileprivate let clock = EngineClock.current
+    fileprivate let clock: EngineClock
 
     package var now: Uptime { self.clock.isReal ? .sinceBoot() : self.clock.now.offset }
 
@@ -13,18 +13,24 @@ package struct EngineUptimeClock: UptimeClock {
 
 extension UptimeClock where Self == EngineUptimeClock {
     /// The clock of the engine that runs the current start function.
-    package static var engine: EngineUptimeClock { EngineUptimeClock() }
+    package static var engine: EngineUptimeClock { EngineUptimeClock(clock: .current) }
 }
 
-extension Uptime {
-    /// Returns the next multiple of `interval`. Workers that poll at these times wake the process together.
-    package func next(multipleOf interval: Duration) -> Uptime { interval * (Int(self / interval) + 1) }
+extension UptimeClock {
+    /// Returns the next moment at which workers poll that have this interval. They wake the process together.
+    package func nextPoll(every interval: Duration) -> Uptime {
+        // Controllers on one host poll at different moments.
+        let phase: Duration = (self as? EngineUptimeClock)?.clock.isReal == true ? pollPhase : .zero
+        return interval * (Int((self.now + phase) / interval) + 1) - phase
+    }
 }
+
+private let pollPhase: Duration = .milliseconds(Int.random(in: 0..<1_000))
 
 extension EngineClock {
-    /// Sleeps until the next whole second. All workers of a controller that poll use this, so that it wakes only once.
+    /// Sleeps for at most a second. All workers of a controller that poll use this, so that it wakes only once.
     package func sleepUntilNextSecond() async throws {
-        let now: Uptime = self.isReal ? .sinceBoot() : self.now.offset
-        try await self.sleep(for: now.next(multipleOf: .seconds(1)) - now)
+        let clock: EngineUptimeClock = .init(clock: self)
+        try await clock.sleep(until: clock.nextPoll(every: .seconds(1)))
     }
 }
