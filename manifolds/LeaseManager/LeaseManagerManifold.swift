@@ -49,10 +49,8 @@ final class LeaseManagerWorker: Worker, LeaseService {
     let reads = ReadIndexQueue()
     /// How many waits and watches clients have started so far.
     let eventRequests = Atomic<UInt64>(0)
-    /// Shows without a lock that no client waits or watches. When `check` finds no such client, it copies
-    /// `eventRequests` to this counter. When it finds one, it stores `.max`. So while the two counters are equal, there
-    /// is no client to notify about lease events.
-    let quietRequests = Atomic<UInt64>(0)
+    /// How many of them had ended at the latest `check`. The difference limits the number of clients that wait or watch.
+    let endedRequests = Atomic<UInt64>(0)
     private let isStopped = Atomic(false)
 
     init(
@@ -145,8 +143,8 @@ final class LeaseManagerWorker: Worker, LeaseService {
         self.redirectClients()
         if let status = self.raft.current?.status { self.waiters.update(lastMemberID: status.lastMemberID) }
         let requests = self.eventRequests.load(ordering: .sequentiallyConsistent)
-        let isQuiet = self.waiters.count == 0 && self.watchers.count == 0
-        self.quietRequests.store(isQuiet ? requests : .max, ordering: .sequentiallyConsistent)
+        let open: UInt64 = UInt64(self.waiters.count + self.watchers.count)
+        self.endedRequests.store(requests - min(requests, open), ordering: .sequentiallyConsistent)
         for key in self.waiters.takeUnconfirmedKeys() { self.askLeaderWhetherFree(key) }
     }
 
@@ -164,4 +162,9 @@ final class LeaseManagerWorker: Worker, LeaseService {
     func perform(_ call: LeaseCall) {
         if call.operations.isEmpty { call.completion([], []) } else { self.outbox.add(call) }
     }
+}
+
+/// Runs `body`, which notifies `count` clients. The caller can be Raft's event loop, so a large number gets its own task.
+func notify(_ count: Int, _ body: @escaping @Sendable () -> Void) {
+    if count > 256 { Task(executorPreference: Engine.threads) { body() } } else { body() }
 }

@@ -123,14 +123,7 @@ extension LeaseManagerWorker {
             // other reads may still have time, so put all reads back into the queue. `retryIndexedReads` later fails
             // the expired reads, and retries the others.
             guard isApplied else { return self.reads.keep(remaining) }
-            let complete = { @Sendable in for read in remaining.reads { read.completion(.success(raft)) } }
-            // This closure can run on Raft's event loop. Complete a large number of reads in a separate task, so that
-            // they do not delay Raft.
-            if remaining.reads.count > 256 {
-                Task(executorPreference: Engine.threads) { complete() }
-            } else {
-                complete()
-            }
+            notify(remaining.reads.count) { for read in remaining.reads { read.completion(.success(raft)) } }
         }
     }
 

@@ -54,25 +54,27 @@ extension LeaseManagerWorker {
     func followEvents(of raft: any RaftService) async {
         // Subscribe before the first lookup, so that no event is missed.
         let events = raft.events { entry in
-            // This is a fast path for the case that no client waits or watches. It stores a small number of changes
-            // directly, which is cheaper than waking the loop below. To detect that case, it compares two atomic
-            // counters. Asking `waiters` and `watchers` could block, because their locks can be held for a long time.
-            let isQuiet =
+            // Handle a small entry on Raft's event loop, which saves a change of threads. With many clients, the locks
+            // of `waiters` and `watchers` can be held for a long time, so even asking them for their counts could block.
+            let clients: UInt64 =
                 self.eventRequests.load(ordering: .sequentiallyConsistent)
-                == self.quietRequests.load(ordering: .sequentiallyConsistent)
-            guard isQuiet, entry.events.count <= 256 else { return false }
-            self.watchers.receive(entry)
+                &- self.endedRequests.load(ordering: .sequentiallyConsistent)
+            let isSmall: Bool = entry.events.count + entry.revoking.count <= (clients == 0 ? 256 : 16)
+            guard isSmall, !entry.gap, clients <= 16_384 else { return false }
+            self.receive(entry, from: raft)
             return true
         }
         self.wakeWaiters(of: self.waiters.keys, from: raft)
-        for await entry in events {
-            self.watchers.receive(entry)
-            guard self.waiters.count > 0 else { continue }
-            let keys =
-                entry.gap
-                ? self.waiters.keys : self.waiters.awaited(of: Self.keys(changedBy: entry.events).union(entry.revoking))
-            self.wakeWaiters(of: keys, from: raft)
-        }
+        for await entry in events { self.receive(entry, from: raft) }
+    }
+
+    private func receive(_ entry: LeaseEvents, from raft: any RaftService) {
+        self.watchers.receive(entry)
+        guard self.waiters.count > 0 else { return }
+        let keys =
+            entry.gap
+            ? self.waiters.keys : self.waiters.awaited(of: Self.keys(changedBy: entry.events).union(entry.revoking))
+        self.wakeWaiters(of: keys, from: raft)
     }
 
     /// Returns the keys of the leases that the events have changed. For a revoked lease, also returns the key of its

@@ -72,9 +72,10 @@ final class LeaseWaiters: Sendable {
     /// - Parameter numbers: the clients that may be woken. For clients that began to wait later, the lookup may be too
     ///   old.
     func update(_ leases: [(key: LeaseKey, lease: Lease?)], numbers: ClosedRange<UInt64> = 0...UInt64.max) {
-        self.change { state in
+        let deliveries: [WaitQueue.Delivery] = self.state.withLock { state in
             leases.flatMap { state.queue.wake($0, heldAs: $1, numbers: numbers) }
         }
+        notify(deliveries.count) { deliveries.deliver() }
     }
 
     /// Records that the leader must be asked again whether a lease is free.

@@ -115,7 +115,7 @@ final class LeaseWatchers: Sendable {
                 }
             }
         }
-        for (watch, cursor) in woken { watch.wake(at: cursor) }
+        notify(woken.count) { for (watch, cursor) in woken { watch.wake(at: cursor) } }
     }
 
     /// Sends an error to all watching clients. With the reason `stopping`, also rejects later watches.
