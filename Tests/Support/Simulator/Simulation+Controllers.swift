@@ -177,7 +177,7 @@ extension Simulation {
                 if let invariant = controller.node?.machine.state.violatedInvariant { throw Violation(invariant) }
             }
             self.outputs[index] = (output, self.lastCommand)
-            self.lastCommand = index
+            (self.lastCommand, self.oldestEntryRequest) = (index, nil)
         }
         controller.lastApplied = index
         if tag == nil { self.follow(controller) }

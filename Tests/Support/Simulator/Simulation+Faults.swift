@@ -154,6 +154,11 @@ extension Simulation {
     /// Ends all faults.
     func heal() {
         self.slowness = Slowness()
+        // In a silent cluster, let a follower lose time after the last election.
+        if self.silentUntil > self.now + 6_000 {
+            let follower = self.controllers[self.randomMember()]
+            self.queue.schedule(.jump(follower.index), at: self.now + 4_000)
+        }
         self.faults = FaultProfile(controllers: self.controllers.count)
         for controller in self.controllers {
             controller.diskLatency = 2

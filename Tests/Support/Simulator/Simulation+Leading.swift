@@ -50,6 +50,7 @@ extension Simulation {
 
     func entryRequested(_ controller: SimulatedController) {
         self.report.totals[.entryRequests] += 1
+        if self.oldestEntryRequest == nil, controller === self.leader { self.oldestEntryRequest = self.now }
         if self.options.sabotage != .ignoreEntryRequests { controller.proposer.needsEntry = true }
     }
 
@@ -119,6 +120,9 @@ extension Simulation {
         let slowCommits = UInt64(commits) * self.options.slowness.commitTime
         guard lag <= 2 * self.tickInterval + 500 + slowCommits else {
             throw Violation("the lease clock lags by \(lag) ms")
+        }
+        if let requested = self.oldestEntryRequest, self.now - requested > 2 * self.tickInterval + 500 + slowCommits {
+            throw Violation("the clock of a follower lags, because its request for an entry was ignored")
         }
         // A follower cannot know that an entry has been under way for seconds.
         for follower in self.controllers

@@ -29,6 +29,7 @@ package final class Simulation {
         case changeFaults
         case changeMembers
         case heal
+        case jump(Int)
         case request(Int, SimulatedController.ClientOperation)
         case flood
         case sendRead
@@ -106,6 +107,8 @@ package final class Simulation {
     /// `LeaseBatch`.
     var outputs: [LogIndex: (output: SimulatedLeaseMachine.Output, previous: LogIndex)] = [:]
     var lastCommand: LogIndex = 0
+    /// When a leader first got a request for an entry since the latest entry was applied.
+    var oldestEntryRequest: UInt64?
     var hasProposedNewestFormats = false
     var report: SimulationReport
     var appliedAfterHeal = 0
@@ -235,7 +238,9 @@ package final class Simulation {
         if let index = event.controller, index < self.controllers.count, self.now < self.controllers[index].pausedUntil
         {
             // A process that continues finds its sockets and timers ready, and handles them in any order.
-            return self.queue.schedule(event, at: self.controllers[index].pausedUntil + self.random.pick(0...2))
+            // Reads often come first, because a replaced leader does not know of its successor yet.
+            let delay: UInt64 = if case .read = event { self.random.pick(0...2) } else { self.random.pick(1...3) }
+            return self.queue.schedule(event, at: self.controllers[index].pausedUntil + delay)
         }
         switch event {
         case .timer(let index, let startCount):
@@ -269,6 +274,7 @@ package final class Simulation {
         case .changeFaults: try self.changeFaults()
         case .changeMembers: try self.changeMembers()
         case .heal: self.heal()
+        case .jump(let index): self.controllers[index].clockJumps += 3_000
         case .flood: try self.flood()
         case .sendRead: self.sendRead()
         case .read(let index): try self.read(at: self.controllers[index])
