@@ -4,7 +4,7 @@ import HoldfastLoadReport
 import HoldfastUtilities
 
 /// Measures etcd and Holdfast alternately with the same operations. Both have three servers with durable writes.
-/// Holdfast's clients have the role `user`.
+/// Holdfast's clients have the role `user`. etcd runs twice: plain, and with TLS and an account.
 ///
 /// `etcd` and `etcdbench` must be on the `PATH`; see `Benchmarks/Scripts/bench-peers`.
 struct PeerBenchmark {
@@ -66,24 +66,28 @@ struct PeerBenchmark {
         var figures: [Figure] = []
         let rows = ProcessInfo.processInfo.environment["ROWS"]?.split(separator: ",").map(String.init)
         for work in Self.works where rows?.contains(work.name) != false {
-            var (etcd, holdfast): ([Double], [Double]) = ([], [])
+            var (etcd, secure, holdfast): ([Double], [Double], [Double]) = ([], [], [])
             for _ in 0..<self.runs {
-                etcd.append(try await self.measureEtcd(work))
+                etcd.append(try await self.measureEtcd(work, isSecure: false))
+                secure.append(try await self.measureEtcd(work, isSecure: true))
                 holdfast.append(try await self.measureHoldfast(work))
             }
             let unit = work.isLatency ? "ms" : "1/s"
             figures += [
                 Figure("peers.\(work.name)-etcd", unit: unit, etcd), Figure("peers.\(work.name)", unit: unit, holdfast),
                 Figure("peers.\(work.name)-ratio", unit: "times", zip(holdfast, etcd).map(/)),
+                Figure("peers.\(work.name)-secure-etcd", unit: unit, secure),
+                Figure("peers.\(work.name)-secure-ratio", unit: "times", zip(holdfast, secure).map(/)),
             ]
         }
         return figures
     }
 
-    private func measureEtcd(_ work: Work) async throws -> Double {
+    private func measureEtcd(_ work: Work, isSecure: Bool) async throws -> Double {
         let directory = try await self.children.makeDirectory()
         let command = [
             "/usr/bin/env", "etcdbench", "-dir", "\(directory)/data", "-cells", work.etcd, "-secs", "\(Self.seconds)",
+            "-secure=\(isSecure)",
         ]
         let log = "\(directory)/output"
         let status = await self.children.status(of: try await self.children.spawn(command, log: log))

@@ -14,6 +14,8 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -66,11 +68,64 @@ func freePorts(count int) (ports []int) {
 	return ports
 }
 
+// secure makes etcd do the work that Holdfast always does: TLS on all connections, and an account with limited rights.
+// The client logs in with its certificate, which is etcd's cheapest way.
+var secure = flag.Bool("secure", false, "use TLS and an account")
+var clientTLS *tls.Config
+
+func connect(config clientv3.Config) (*clientv3.Client, error) {
+	config.TLS = clientTLS
+	return clientv3.New(config)
+}
+
+func run(dir string, command string) {
+	words := strings.Fields(command)
+	cmd := exec.Command(words[0], words[1:]...)
+	cmd.Dir = dir
+	if output, err := cmd.CombinedOutput(); err != nil {
+		must(fmt.Errorf("%s: %s", command, output))
+	}
+}
+
+func certify(dir string, name string, options string) {
+	run(dir, fmt.Sprintf("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=%[1]s "+
+		"-keyout %[1]s.key -out %[1]s.crt -addext subjectAltName=IP:127.0.0.1 %s", name, options))
+}
+
+// logIn selects the certificate for etcdctl and for the client library.
+func logIn(dir string, user string) {
+	authority, certificate, key := dir+"/authority.crt", dir+"/"+user+".crt", dir+"/"+user+".key"
+	for name, path := range map[string]string{"CACERT": authority, "CERT": certificate, "KEY": key} {
+		must(os.Setenv("ETCDCTL_"+name, path))
+	}
+	pair, err := tls.LoadX509KeyPair(certificate, key)
+	must(err)
+	text, err := os.ReadFile(authority)
+	must(err)
+	clientTLS = &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: x509.NewCertPool()}
+	clientTLS.RootCAs.AppendCertsFromPEM(text)
+}
+
 func start(dir string) (eps []string) {
 	must(os.RemoveAll(dir))
 	must(os.MkdirAll(dir, 0755))
 	ports := freePorts(6)
-	url := func(i int) string { return fmt.Sprintf("http://127.0.0.1:%d", ports[i]) }
+	dir, err := filepath.Abs(dir)
+	must(err)
+	scheme, options := "http", []string{}
+	if *secure {
+		scheme = "https"
+		certify(dir, "authority", "")
+		for _, name := range []string{"server", "app", "root"} {
+			certify(dir, name, "-CA authority.crt -CAkey authority.key -addext basicConstraints=CA:false")
+		}
+		for _, side := range []string{"--", "--peer-"} {
+			options = append(options, side+"cert-file="+dir+"/server.crt", side+"key-file="+dir+"/server.key",
+				side+"trusted-ca-file="+dir+"/authority.crt", side+"client-cert-auth")
+		}
+		logIn(dir, "root")
+	}
+	url := func(i int) string { return fmt.Sprintf("%s://127.0.0.1:%d", scheme, ports[i]) }
 	var cluster []string
 	for i := 0; i < 3; i++ {
 		cluster = append(cluster, fmt.Sprintf("n%d=%s", i, url(3+i)))
@@ -83,11 +138,21 @@ func start(dir string) (eps []string) {
 			"--listen-peer-urls", url(3+i), "--initial-advertise-peer-urls", url(3+i),
 			"--initial-cluster", strings.Join(cluster, ","), "--initial-cluster-state", "new",
 			"--quota-backend-bytes", "8589934592", "--logger", "zap", "--log-level", "warn")
+		cmd.Args = append(cmd.Args, options...)
 		cmd.Stdout, cmd.Stderr = log, log
 		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 		must(cmd.Start())
 		servers = append(servers, cmd)
 		eps = append(eps, fmt.Sprintf("127.0.0.1:%d", ports[i]))
+	}
+	if *secure {
+		leader := leaderOf(eps)
+		for _, command := range []string{"user add root --no-password", "user grant-role root root", "role add locks",
+			"role grant-permission locks readwrite --from-key !", "user add app --no-password", "user grant-role app locks",
+			"auth enable"} {
+			run(dir, "etcdctl --endpoints="+leader+" "+command)
+		}
+		logIn(dir, "app")
 	}
 	return eps
 }
@@ -96,7 +161,7 @@ func leaderOf(eps []string) string {
 	for try := 0; try < 150; try++ {
 		time.Sleep(200 * time.Millisecond)
 		for _, ep := range eps {
-			c, err := clientv3.New(clientv3.Config{Endpoints: []string{ep}, DialTimeout: time.Second})
+			c, err := connect(clientv3.Config{Endpoints: []string{ep}, DialTimeout: time.Second})
 			if err != nil {
 				continue
 			}
@@ -253,7 +318,7 @@ func handOver(eps []string) result {
 		follower = eps[1]
 	}
 	mutexAt := func(ep string) *concurrency.Mutex {
-		c, err := clientv3.New(clientv3.Config{Endpoints: []string{ep}})
+		c, err := connect(clientv3.Config{Endpoints: []string{ep}})
 		must(err)
 		session, err := concurrency.NewSession(c)
 		must(err)
@@ -281,7 +346,7 @@ func handOver(eps []string) result {
 func watchDelay(eps []string) result {
 	var clients []*clientv3.Client
 	for len(clients) < 17 {
-		c, err := clientv3.New(clientv3.Config{Endpoints: eps})
+		c, err := connect(clientv3.Config{Endpoints: eps})
 		must(err)
 		clients = append(clients, c)
 	}
@@ -334,7 +399,7 @@ func main() {
 	ctx := context.Background()
 	b := &bench{value: `{"v":1,"op":"extend","h":"app-00001/0","d":60000000000,"pad":"` + strings.Repeat("x", 56) + `"}`}
 	for i := 0; i < *conns; i++ {
-		c, err := clientv3.New(clientv3.Config{Endpoints: eps, DialTimeout: 5 * time.Second})
+		c, err := connect(clientv3.Config{Endpoints: eps, DialTimeout: 5 * time.Second})
 		must(err)
 		b.clients = append(b.clients, c)
 	}
