@@ -21,7 +21,7 @@ extension UptimeClock {
     package func nextPoll(every interval: Duration) -> Uptime {
         // Controllers on one host poll at different moments.
         let phase: Duration = (self as? EngineUptimeClock)?.clock.isReal == true ? pollPhase : .zero
-        return interval * (Int((self.now + phase) / interval) + 1) - phase
+        return interval * ((self.now + phase).wholeMilliseconds / interval.wholeMilliseconds + 1) - phase
     }
 }
 
