@@ -73,7 +73,7 @@ package enum NodeAction<Output: Sendable>: Sendable {
     case applied(index: LogIndex, tag: UInt64?, Output)
     /// A check of the leadership has succeeded. No entry after `index` was committed before the check began.
     case leadershipConfirmed(tag: UInt64, index: LogIndex)
-    /// A peer has got the event `requestEntry`.
+    /// A follower has asked for a new entry.
     case entryRequested
     /// A proposal or a check of the leadership has failed, or the outcome of a proposal is unknown.
     case proposalFailed(tag: UInt64, ProposalFailure)

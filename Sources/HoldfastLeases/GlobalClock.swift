@@ -20,7 +20,7 @@ package struct GlobalClock: Hashable, Sendable {
 
     package var isSet: Bool { self.base != nil }
 
-    /// Continues from `time`, even if the estimate was later. It may come from a leader that has lost time.
+    /// Continues from `time`, even if that sets the clock back: a new leader may have counted less time than this clock.
     package mutating func set(to time: GlobalTime, now: Duration) {
         (self.base, self.age, self.lastReading) = (time, .zero, now)
     }

@@ -189,7 +189,7 @@ package struct APIServerWorker: Worker {
         var (mostConnections, releasesLeft) = (0, 0)
         while true {
             for _ in 1...5 {
-                try await context.clock.sleepUntilNextSecond()
+                try await context.clock.sleepUntilPoll()
                 mostConnections = max(mostConnections, self.server.connectionCount)
                 let current = self.services.identity.certificates.current
                 let latest = self.services.identity.members.current

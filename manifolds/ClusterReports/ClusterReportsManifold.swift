@@ -140,7 +140,7 @@ struct ClusterReportsWorker: Worker, ClusterReports {
                     context.logger.critical("\(alarm.text) \(alarm.remedy)", metadata: ["event": "replicas-differ"])
                 }
                 self.view.setter.set(view)
-                try await context.clock.sleepUntilNextSecond()
+                try await context.clock.sleepUntilPoll()
             }
         }
     }

@@ -74,7 +74,7 @@ struct HealthMonitorWorker: Worker {
             let health = ControllerHealth(raft: self.raft.current?.status, outages: outages)
             reports.event(for: health)?.log(to: context.logger)
             if health.outages.contains(where: \.worker.isLeaderDuty) { await self.handOver() }
-            try await context.clock.sleepUntilNextSecond()
+            try await context.clock.sleepUntilPoll()
         }
     }
 
@@ -126,7 +126,7 @@ struct HealthMonitorWorker: Worker {
             if let statistics = self.leases.current?.statistics {
                 overload.event(for: statistics, now: .sinceBoot())?.log(to: context.logger)
             }
-            try await context.clock.sleepUntilNextSecond()
+            try await context.clock.sleepUntilPoll()
         }
     }
 

@@ -103,7 +103,7 @@ struct IdentityWorker: Worker {
     private func saveAddresses(_ context: WorkerContext) async throws {
         var saved: [String: [String]] = [:]
         while true {
-            try await context.clock.sleepUntilNextSecond()
+            try await context.clock.sleepUntilPoll()
             let known = HostResolver.shared.known
             guard known != saved else { continue }
             if (try? writePrivate(String(decoding: JSONEncoder().encode(known), as: UTF8.self), to: self.addressFile))
@@ -137,7 +137,7 @@ struct IdentityWorker: Worker {
                     metadata: ["event": "certificate-changed"]
                 )
             }
-            try await context.clock.sleepUntilNextSecond()
+            try await context.clock.sleepUntilPoll()
         }
     }
 }

@@ -49,7 +49,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     let reads = ReadIndexQueue()
     /// How many waits and watches clients have started so far.
     let eventRequests = Atomic<UInt64>(0)
-    /// How many of them had ended at the latest `check`. The difference limits the number of clients that wait or watch.
+    /// How many of them had ended at the latest `check`. The others may still be open.
     let endedRequests = Atomic<UInt64>(0)
     private let isStopped = Atomic(false)
 
@@ -164,7 +164,7 @@ final class LeaseManagerWorker: Worker, LeaseService {
     }
 }
 
-/// Runs `body`, which notifies `count` clients. The caller can be Raft's event loop, so a large number gets its own task.
+/// Runs `body`, which notifies `count` clients. Many get their own task, so that they do not delay Raft.
 func notify(_ count: Int, _ body: @escaping @Sendable () -> Void) {
     if count > 256 { Task(executorPreference: Engine.threads) { body() } } else { body() }
 }

@@ -55,7 +55,7 @@ extension LeaseManagerWorker {
         // Subscribe before the first lookup, so that no event is missed.
         let events = raft.events { entry in
             // Handle a small entry on Raft's event loop, which saves a change of threads. With many clients, the locks
-            // of `waiters` and `watchers` can be held for a long time, so even asking them for their counts could block.
+            // of `waiters` and `watchers` can be held for long, so even asking them for their counts could block.
             let clients: UInt64 =
                 self.eventRequests.load(ordering: .sequentiallyConsistent)
                 &- self.endedRequests.load(ordering: .sequentiallyConsistent)

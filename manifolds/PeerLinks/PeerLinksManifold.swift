@@ -42,7 +42,7 @@ struct PeerLinksWorker: ReportingWorker {
     private func followAuthorities(_ context: WorkerContext) async throws {
         var last = self.certificates.current
         while true {
-            try await context.clock.sleepUntilNextSecond()
+            try await context.clock.sleepUntilPoll()
             let current = self.certificates.current
             if current.hasRemovedAuthority(since: exchange(&last, with: current)) { self.links.reconnect() }
         }

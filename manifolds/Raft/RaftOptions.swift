@@ -43,7 +43,7 @@ package struct RaftOptions: Sendable, Hashable {
 
     package init(
         electionTimeout: Duration = .milliseconds(400),
-        heartbeat: Duration = .milliseconds(50),
+        heartbeat: Duration = .milliseconds(100),
         snapshotThreshold: Int = 8192,
         snapshotBytes: Int = 48 << 20,
         trailingEntries: Int = 10_000,

@@ -11,7 +11,7 @@ import Synchronization
 // Proposes operations as log entries, and returns their outcomes.
 
 extension RaftShell {
-    /// The queue of operations (`OperationHub`) calls this when it is no longer empty.
+    /// The queue of operations (`OperationHub`) calls this when its operations are due sooner than before.
     func operationsAvailable() {
         guard !self.isClosed else { return }
         if let rejection = self.proposer.rejection { self.parts.operations.rejectAll(rejection) }

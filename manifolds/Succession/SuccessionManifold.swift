@@ -50,7 +50,7 @@ struct SuccessionWorker: Worker {
                     if exchange(&logged, with: closed) != closed, let closed, case .byRival = closed {
                         context.logger.warning("\(closed.advice)")
                     }
-                    try await context.clock.sleepUntilNextSecond()
+                    try await context.clock.sleepUntilPoll(every: Succession.callInterval)
                 }
             }
         }

@@ -28,9 +28,9 @@ extension UptimeClock {
 private let pollPhase: Duration = .milliseconds(Int.random(in: 0..<1_000))
 
 extension EngineClock {
-    /// Sleeps for at most a second. All workers of a controller that poll use this, so that it wakes only once.
-    package func sleepUntilNextSecond() async throws {
+    /// Sleeps for at most `interval`. All workers of a controller that poll use this, so that it wakes only once.
+    package func sleepUntilPoll(every interval: Duration = .seconds(1)) async throws {
         let clock: EngineUptimeClock = .init(clock: self)
-        try await clock.sleep(until: clock.nextPoll(every: .seconds(1)))
+        try await clock.sleep(until: clock.nextPoll(every: interval))
     }
 }

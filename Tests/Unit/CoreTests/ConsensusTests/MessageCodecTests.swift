@@ -124,7 +124,7 @@ import Testing
         let bytes = try MessageCodecTests.samples[0].encoded()
         #expect(throws: MessageCodecError.truncated) { try Message(decoding: []) }
         #expect(throws: MessageCodecError.unknownVersion(2)) { try Message(decoding: [2] + bytes.dropFirst()) }
-        #expect(throws: MessageCodecError.unknownKind(9)) { try Message(decoding: [1, 9] + bytes.dropFirst(2)) }
+        #expect(throws: MessageCodecError.unknownKind(10)) { try Message(decoding: [1, 10] + bytes.dropFirst(2)) }
         #expect(throws: MessageCodecError.badField("preVote")) { try Message(decoding: bytes.dropLast() + [2]) }
     }
 
