@@ -171,8 +171,13 @@ extension LeaseRun {
         let lost: HeldLease? = try await withThrowingTaskGroup { group in
             for lease in held {
                 group.addTask {
-                    try await lease.untilLost()
+                    while lease.isSafe { try await Task.sleep(until: lease.safeUntil, clock: .continuous) }
                     return lease
+                }
+                // A forced revoke ends the lease before that time.
+                group.addTask {
+                    for await _ in lease.changes() where !lease.isSafe { return lease }
+                    throw CancellationError()
                 }
             }
             defer { group.cancelAll() }
