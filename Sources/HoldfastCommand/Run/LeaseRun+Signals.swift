@@ -34,18 +34,19 @@ extension LeaseRun {
             client.beginConnecting()
             return client
         }
-        guard let command: LeaseRun = try? Self.parse(arguments) else { return }
-        do { _exit(try await command.execute(commandGuard, client)) } catch {
-            Terminal.printError("\(error)")
-            _exit(ExitStatus.after(error))
-        }
+        // Reap the guard on every path, because process 1 of a container may not.
+        let endGuard: @Sendable () async -> Void = { await (try? commandGuard.get())?.end() }
+        guard let command: LeaseRun = try? Self.parse(arguments) else { return await endGuard() }
+        let termination: Termination = await command.outcome(commandGuard, client)
+        await endGuard()
+        _exit(command.exitStatus(after: termination))
     }
 
-    private func execute(_ commandGuard: Result<GuardConnection, any Error>, _ client: Task<LeaseClient?, Never>)
-        async throws -> Int32
-    {
-        try RunStatus(state: .waiting, reason: "the cluster has not answered yet").write(to: self.statusFile)
-        let termination = await self.outcome(commandGuard, client)
+    /// Only `runIfValid` runs this command, because the guard must be forked first.
+    func run() throws { throw ValidationError("write: holdfast lease run NAME -- COMMAND") }
+
+    /// Returns the exit status, or ends this process with a signal.
+    private func exitStatus(after termination: Termination) -> Int32 {
         Notices.flush()
         // End this process with the signal that has ended the command. Otherwise, a shell would continue its loop after
         // Ctrl-C, and systemd would not report a clean stop.
@@ -96,6 +97,12 @@ extension LeaseRun {
     private func outcome(_ commandGuard: Result<GuardConnection, any Error>, _ client: Task<LeaseClient?, Never>) async
         -> Termination
     {
+        do {
+            try RunStatus(state: .waiting, reason: "the cluster has not answered yet").write(to: self.statusFile)
+        } catch {
+            Terminal.printError("\(error)")
+            return .exited(ExitStatus.failure)
+        }
         if let (reason, status) = self.hostProblem {
             self.report(RunStatus(state: .failed, reason: reason))
             return .exited(status)
@@ -130,9 +137,7 @@ extension LeaseRun {
                     if case .waiting = current { await ServiceNotifier().reloading {} }
                 }
             }
-            let result = await run.result
-            await commandGuard.end()
-            let termination = try result.get()
+            let termination = try await run.value
             if case .interrupted(let number) = stage.withLock({ $0 }) { return .signalled(number) }
             return termination
         } catch {
