@@ -20,7 +20,7 @@ extension LeaseState {
         let hadOldRules = !self.hasRulesOfVersion10
         if batch.version > self.formats.logEntry { self.formats = .of(logEntry: batch.version) }
         self.raiseTokens(to: batch.date, isSwitch: hadOldRules)
-        if self.canClose { self.service.record(batch, after: self.globalTime) }
+        if self.canClose { self.service.record(batch, after: self.globalTime, longestSilence: self.longestSilence) }
         if !batch.operations.isEmpty { self.durationPercent = batch.durationPercent }
         self.advanceTime(to: batch.clock)
         var results: [OperationResult] = []

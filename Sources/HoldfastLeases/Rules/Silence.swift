@@ -3,17 +3,17 @@
 import HoldfastConsensus
 
 extension LeaseState {
-    /// The longest silence while leases are held. A crash of all controllers prolongs a lease by at most this time.
-    /// It is a little longer than the 10 s between the renewals of a default lease.
-    private static let silenceWithLeases: UInt64 = 11_000
-    /// The longest silence otherwise. The replicas compare their states at the first entry of each minute.
-    private static let longestSilence: UInt64 = 60_000
+    /// The longest time between two entries, in milliseconds. A crash of all controllers prolongs a lease by at most
+    /// this time. With leases, it is a little more than the 10 s between the renewals of a default lease. Without them,
+    /// the replicas still compare their states at the first entry of each minute.
+    var longestSilence: UInt64 { self.count > 0 ? 11_000 : 60_000 }
+
     /// Stored results leave only with entries, and count against limits. So this many keep up an entry each second.
     private static let manyResults: Int = 10_000
 
     /// The global time at which the leader must propose an entry, unless an operation causes one earlier.
     package var nextEntry: GlobalTime {
-        var silence: UInt64 = self.count > 0 ? Self.silenceWithLeases : Self.longestSilence
+        var silence: UInt64 = self.longestSilence
         // The controllers of older releases know no time but that of the latest entry.
         if !self.formats.allowsSilence || self.results.count >= Self.manyResults { silence = 1_000 }
         // Old account tokens are removed by the first entry of a second.

@@ -145,12 +145,12 @@ import Testing
         #expect(scene.state.hasHolders)
     }
 
-    @Test("a cluster has served for a minute unless it lacked a leader for more than 15 s")
+    @Test("a cluster has served for a minute unless it lacked a leader for 15 s more than its longest silence")
     func service() throws {
         var state = LeaseState(Founding(date: 0, salt: 0))
         let rows: [(clock: UInt64, leaderless: UInt64, hasServed: Bool)] = [
-            (0, 0, false), (59_999, 0, false), (60_000, 0, true), (61_000, 15_000, true), (62_000, 30_001, false),
-            (121_999, 30_001, false), (122_000, 30_001, true),
+            (0, 0, false), (59_999, 0, false), (60_000, 0, true), (61_000, 75_000, true), (62_000, 150_001, false),
+            (121_999, 150_001, false), (122_000, 150_001, true),
         ]
         for row in rows {
             let date = 1_800_000_000_000 + row.clock + row.leaderless
