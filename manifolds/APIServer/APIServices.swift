@@ -70,8 +70,11 @@ final class APIServices: Sendable {
         return status.isCurrent && self.health.canServe
     }
 
-    /// The global time according to this controller's replica. `nil` while Raft is not running or has applied nothing.
-    var globalTime: GlobalTime? { self.raft.current.map(\.globalTime).flatMap { $0 == .zero ? nil : $0 } }
+    /// This controller's estimate of global time. `nil` while Raft is not running, has applied nothing, or knows that
+    /// its estimate is behind. A client's operations would otherwise get time limits that have already passed.
+    var globalTime: GlobalTime? {
+        self.raft.current.flatMap { $0.isClockBehind ? nil : $0.globalTime }.flatMap { $0 == .zero ? nil : $0 }
+    }
 
     /// The address of the leader. `nil` if this controller is the leader, or if the leader is unknown.
     var otherLeader: String? {

@@ -24,6 +24,9 @@ final class LeaseReplica: Sendable {
     /// A copy of `Proposer.clock`.
     let clock: Locked<GlobalClock> = .init(GlobalClock())
 
+    /// A copy of `Proposer.awaitsEntry`.
+    let isClockBehind: Atomic<Bool> = .init(false)
+
     /// The global time after the last applied log entry. Reading it does not acquire the lock.
     var globalTime: GlobalTime { GlobalTime(milliseconds: self.milliseconds.load(ordering: .acquiring)) }
 

@@ -3,6 +3,7 @@ import HoldfastController
 import HoldfastLeases
 import HoldfastUtilities
 import NIOCore
+import Synchronization
 
 /// The functions of Raft that other workers can use. Thread-safe.
 final class RaftAccess: RaftService {
@@ -32,6 +33,7 @@ final class RaftAccess: RaftService {
     var status: RaftStatus { self.statusFeed.current }
     var statistics: RaftStatistics { self.meter.statistics(self.status, self.replica, now: .sinceBoot()) }
     var globalTime: GlobalTime { self.replica.currentTime }
+    var isClockBehind: Bool { self.replica.isClockBehind.load(ordering: .acquiring) }
     func statusChanges() -> AsyncStream<RaftStatus> { self.statusFeed.changes() }
     func events(handleDirectly: @escaping @Sendable (LeaseEvents) -> Bool) -> AsyncStream<LeaseEvents> {
         self.eventBroadcaster.events(handleDirectly: handleDirectly)

@@ -34,9 +34,10 @@ extension RaftShell {
         let (replica, now): (LeaseReplica, Uptime) = (self.node.machine.replica, .sinceBoot())
         self.proposer.readClock(now: now)
         replica.clock.withLock { $0 = self.proposer.clock }
-        if self.isCaughtUp, self.proposer.beginEntryRequest(formats: replica.read { $0.formats }, now: now) {
-            self.handle(.requestEntry)
-        }
+        let asks: Bool =
+            self.node.isCaughtUp && self.proposer.beginEntryRequest(formats: replica.read { $0.formats }, now: now)
+        replica.isClockBehind.store(self.proposer.awaitsEntry, ordering: .releasing)
+        if asks { self.handle(.requestEntry) }
     }
 
     /// Proposes the queued operations as one log entry. If `Proposer` does not allow another entry yet, sets a timer to

@@ -247,9 +247,9 @@ final class RaftShell {
         self.isPerforming = false
         self.node.releaseMemory()
         self.publishMembers()
+        self.updateClock()
         self.publishStatus()
         self.armTimer()
-        self.updateClock()
     }
 
     /// Performs the queued actions that neither write nor send anything, without waiting for the disk. So a leader

@@ -108,6 +108,8 @@ package protocol RaftService: Sendable {
     func read<Value>(_ body: (borrowing LeaseState) throws -> Value) rethrows -> Value
     /// This controller's estimate of global time; see `GlobalClock`. Cheap to read.
     var globalTime: GlobalTime { get }
+    /// Whether `globalTime` may be up to a minute behind, until the entry arrives that this follower has asked for.
+    var isClockBehind: Bool { get }
     /// Calls `completion` with true when this controller has applied the log entry at `index`. If the deadline passes
     /// or Raft stops earlier, calls `completion` with false.
     ///
@@ -139,6 +141,7 @@ package protocol RaftService: Sendable {
 
 extension RaftService {
     package var administration: (any RaftAdministration)? { nil }
+    package var isClockBehind: Bool { false }
 }
 
 /// Changes the members of the cluster, and copies its state. Thread-safe.

@@ -51,6 +51,9 @@ package struct Proposer: Sendable {
         self.firstTime = firstTime
     }
 
+    /// Whether this follower's clock is behind, and it has asked the leader for an entry.
+    package var awaitsEntry: Bool { self.lastRequest != nil }
+
     /// Whether all proposed entries have a result.
     package var isIdle: Bool { self.pipeline.isEmpty }
 
@@ -67,7 +70,7 @@ package struct Proposer: Sendable {
         if status.isServing, !self.isServing || self.term != status.term {
             if !self.clock.isSet { self.clock.set(to: globalTime == .zero ? self.firstTime : globalTime, now: now) }
             // The first entry sets the clocks of the followers to this leader's.
-            (self.formats, self.needsEntry) = (.oldest, true)
+            (self.formats, self.needsEntry, self.lastRequest) = (.oldest, true, nil)
         }
         (self.isServing, self.clock.isRunning) = (status.isServing, status.leader != nil)
         self.term = status.term
