@@ -18,7 +18,7 @@ extension Facade {
         typedMethods: [
             .task(API.listAccounts, kind: .scan) { call, _ async throws(RPCFailure) in
                 let accounts = try await call.currentAccounts()
-                let now = call.services.raft.current?.read { $0.globalTime.milliseconds } ?? 0
+                let now = call.services.raft.current?.read { $0.currentTime.milliseconds } ?? 0
                 let descriptions = accounts.byName.values.sorted { $0.name < $1.name }.map { account in
                     var description = accounts.describe(account)
                     if account.validHashes.count > 1, let end = accounts.table.oldTokens[account.name]?.end {
