@@ -60,7 +60,10 @@ extension RaftShell {
         self.proposalTimer.take()?.cancel()
         self.chooseFormats()
         let batch = queue.nextBatch(limit: limits.operations, byteLimit: limits.bytes, now: now)
-        if let proposal = self.proposer.propose(batch, now: now, date: Self.date) { self.propose(proposal) }
+        let replica: LeaseReplica = self.node.machine.replica
+        if let proposal = self.proposer.propose(batch, due: replica.read({ $0.nextEntry }), now: now, date: Self.date) {
+            self.propose(proposal)
+        }
     }
 
     private func chooseFormats() {

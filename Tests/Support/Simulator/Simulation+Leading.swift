@@ -38,7 +38,15 @@ extension Simulation {
         self.chooseFormats(controller)
         let batch = controller.operations.takeBatch(limit: self.batchLimit, byteLimit: self.byteLimit, now: self.uptime)
         if !controller.proposer.isIdle { self.report.totals[.pipelinedEntries] += 1 }
-        try self.propose(controller.proposer.propose(batch, now: self.reading(controller), date: self.now), controller)
+        try self.propose(
+            controller.proposer.propose(
+                batch,
+                due: self.nextEntry(controller),
+                now: self.reading(controller),
+                date: self.now
+            ),
+            controller
+        )
     }
 
     func tick(_ controller: SimulatedController) throws(Violation) {
@@ -54,11 +62,16 @@ extension Simulation {
         if self.options.sabotage != .ignoreEntryRequests { controller.proposer.needsEntry = true }
     }
 
+    private func nextEntry(_ controller: SimulatedController) -> GlobalTime {
+        let sleeps = self.options.sabotage == .sleepThroughExpiries
+        return (sleeps ? nil : controller.node?.machine.state.nextEntry) ?? .distantFuture
+    }
+
     private func proposeTick(_ controller: SimulatedController) throws(Violation) {
         try self.proposeQueued(controller)
         self.chooseFormats(controller)
         guard let state = controller.node?.machine.state else { return }
-        let due = self.options.sabotage == .sleepThroughExpiries ? .distantFuture : state.nextEntry
+        let due = self.nextEntry(controller)
         let proposal = controller.proposer.tick(due: due, now: self.reading(controller), date: self.now)
         if proposal == nil, state.globalTime.milliseconds(until: self.currentTime(controller)) > 2_000 {
             self.report.totals[.silentTicks] += 1

@@ -120,12 +120,20 @@ package struct Proposer: Sendable {
     /// Returns an entry for submissions from the queue, or nil if there are none. Call this only when `nextProposal`
     /// allows it.
     ///
-    /// - Parameter date: the wall clock, in milliseconds since 1970.
-    package mutating func propose(_ waiting: SubmissionBatch, now: Duration, date: UInt64) -> Proposal? {
+    /// - Parameters:
+    ///   - due: the value of `LeaseState.nextEntry`. After that time, reads get an entry, so that they see the expiries.
+    ///   - date: the wall clock, in milliseconds since 1970.
+    package mutating func propose(
+        _ waiting: SubmissionBatch,
+        due: @autoclosure () -> GlobalTime,
+        now: Duration,
+        date: UInt64
+    ) -> Proposal? {
         self.readClock(now: now)
         precondition(self.isServing, "only a leader takes submissions from the queue")
         guard !waiting.submissions.isEmpty else { return nil }
-        guard self.formats.allowsSilence, !self.needsEntry, waiting.submissions.allSatisfy({ $0.operation == nil })
+        guard self.formats.allowsSilence, !self.needsEntry, waiting.submissions.allSatisfy({ $0.operation == nil }),
+            self.clock.time(at: now) < due()
         else {
             return self.add(waiting, now: now, date: date)
         }

@@ -67,6 +67,23 @@ import Testing
         #expect(proposed == [0, 4, 12])
     }
 
+    @Test("reads get an entry only in a new term, or when one is due")
+    mutating func reads() throws {
+        self.setLeader(1, term: 2, now: .zero)
+        self.proposer.chooseFormats(inUse: .newest, readable: [])
+        let read = SubmissionBatch(submissions: [Submission(operation: nil, deadline: .seconds(60)) { _ in }])
+        for (second, needsEntry) in [(0, true), (1, false), (2, true)] {
+            let proposal = self.proposer.propose(
+                read,
+                due: GlobalTime(milliseconds: 2_000),
+                now: .seconds(second),
+                date: 0
+            )
+            #expect((proposal?.batch != nil) == needsEntry)
+            _ = self.proposer.applied(try #require(proposal).tag)
+        }
+    }
+
     @Test("a follower that has lost time asks for an entry each second, until it gets one")
     mutating func requests() {
         self.setLeader(2, term: 2, now: .zero)
