@@ -50,7 +50,9 @@ extension RaftShell {
         }
         let now = Uptime.sinceBoot()
         guard time <= now else {
-            guard self.proposalTimer == nil else { return }
+            guard self.proposalTimer == nil || time < self.proposalTime else { return }
+            self.proposalTimer?.cancel()
+            self.proposalTime = time
             self.proposalTimer = self.parts.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(time - now)) {
                 self.proposalTimer = nil
                 self.proposeNextBatch()

@@ -60,6 +60,7 @@ final class RaftShell {
     var proposer: Proposer
     /// Proposes the queued operations at the time that `proposer` allows.
     var proposalTimer: Scheduled<Void>?
+    var proposalTime: Uptime = .zero
     /// Completes when the log is closed. `nil` until `close` is called.
     private var closeFuture: EventLoopFuture<Void>?
     var isClosed: Bool { self.closeFuture != nil }
