@@ -66,7 +66,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Global time is late, so leases expire late."}
       - alert: HoldfastDiskSlow
-        expr: histogram_quantile(1, rate(holdfast_disk_write_seconds_bucket[2m])) > 0.5
+        expr: histogram_quantile(1, rate(holdfast_disk_write_seconds_bucket[3m])) > 0.5
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Writes to the disk take more than half a second."}
