@@ -2,6 +2,7 @@ import DependencyEngine
 import HoldfastConsensus
 import HoldfastController
 import HoldfastLeases
+import HoldfastTestSupport
 import HoldfastUtilities
 import Testing
 
@@ -32,12 +33,15 @@ import Testing
         let cluster = try await TestCluster.start(1)
         let controller = cluster.controllers[0]
         _ = try await cluster.claim("x")
-        let before = controller.raft.globalTime
+        let (start, before) = (Uptime.sinceBoot(), controller.raft.globalTime)
         try await controller.stop()
+        let (stopped, outage) = (Uptime.sinceBoot(), Duration.milliseconds(100))
+        try await eventually { Uptime.sinceBoot() >= stopped + outage }
         try await controller.start()
         _ = try await cluster.leader()
-        let after = controller.raft.globalTime
-        #expect(after == before)
+        let passed = before.milliseconds(until: controller.raft.globalTime)
+        // Allow 1 ms for rounding.
+        #expect(.milliseconds(passed) <= Uptime.sinceBoot() - start - outage + .milliseconds(1))
         try await cluster.close()
     }
 
@@ -110,7 +114,7 @@ import Testing
         try await controller.stop()
         await #expect(throws: NotApplied.self) { try await waiting.value }
         // Reads still return the last applied state.
-        #expect(raft.read { $0.globalTime } == raft.globalTime)
+        #expect(raft.read { $0.globalTime } <= raft.globalTime)
         raft.tickClock()
         for await _ in raft.events(handleDirectly: { _ in false }) {}
         for await _ in raft.statusChanges() {}
