@@ -164,13 +164,15 @@ import Testing
         #expect(history.count == 6_000)
     }
 
-    @Test("events are handled on Raft's thread only while no client waits")
+    @Test("events are handled on Raft's thread unless very many clients wait")
     func directEvents() async throws {
         let test = try await ManagerUnderTest(leader: 1)
         test.raft.apply([operation(claim("db"))])
-        #expect(test.raft.offerDirectly(self.entry(2, "a")))
         let caller = CancellationToken()
-        test.manager.whenFree(key("db"), or: .free, timeout: nil, cancellation: caller) { _ in }
+        func wait() { test.manager.whenFree(key("db"), or: .free, timeout: nil, cancellation: caller) { _ in } }
+        for _ in 0..<16_384 { wait() }
+        #expect(test.raft.offerDirectly(self.entry(2, "a")))
+        wait()
         #expect(!test.raft.offerDirectly(self.entry(3, "b")))
         try await test.advanceClock(by: LeaseManagerWorker.checkInterval)
         #expect(!test.raft.offerDirectly(self.entry(3, "b")))
