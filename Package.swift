@@ -317,19 +317,11 @@ if parts.contains("examples") {
     package.targets += example("LeaderWorker", in: "LeaderWorker", ["HoldfastLeadership"])
     package.targets += example("Quotes", in: "Tutorial", ["DependencyEngine"] + nio)
     package.targets += [
-        .systemLibrary(name: "CLibpq", path: "Examples/PostgresStore/Sources/CLibpq", pkgConfig: "libpq"),
-        .target(
-            name: "PostgresStore",
-            dependencies: ["CLibpq", "HoldfastClient"],
-            path: "Examples/PostgresStore/Sources/PostgresStore",
-            packageAccess: false
-        ),
-        .testTarget(name: "PostgresStoreTests", dependencies: ["PostgresStore"], path: "Examples/PostgresStore/Tests"),
         .testTarget(
             name: "AverageTests",
             dependencies: ["Average", "DependencyEngineTesting"],
             path: "Examples/PluginTemplate/Average/Tests"
-        ),
+        )
     ]
     let plugins = ["Greeter": "", "FileInput": "FileInput/", "Average": "Average/", "Outputs": "Outputs/"].sorted(by: <)
     for (name, folder) in plugins {

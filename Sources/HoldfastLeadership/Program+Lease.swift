@@ -69,9 +69,9 @@ extension Graph {
     /// Connects an agent to the cluster, so that its program plugins can declare `lease:`. The client uses the file
     /// that `ClientConfiguration.loadFromEnvironment()` reads.
     ///
-    /// With `HOLDFAST_LEASE_STORE=kubernetes` in the environment, the leases are in Kubernetes instead. Otherwise, the
-    /// graph is empty if this user has no such file. The agent installs the graph only while a program declares a
-    /// lease. Changes of the file apply within two seconds.
+    /// If `HOLDFAST_LEASE_STORE` is `kubernetes` or a URL of PostgreSQL, the leases are in that store instead.
+    /// Otherwise, the graph is empty if this user has no such file. The agent installs the graph only while a program
+    /// declares a lease. Changes of the file apply within two seconds.
     public static var programLeases: Graph {
         if let name = ServiceLease.storeName {
             return [.computed(.programLeases) { SourceLeases(source: .store(try LeaseSource.store(named: name))) }]

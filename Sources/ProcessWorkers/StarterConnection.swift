@@ -3,6 +3,7 @@ import FoundationEssentials
 import Glibc
 import HoldfastCProcess
 import HoldfastCWorkerGuard
+import HoldfastExternalPrograms
 import HoldfastProcesses
 import HoldfastUtilities
 
@@ -19,6 +20,10 @@ struct StarterConnection {
     /// Sending can block, so it happens on this queue.
     private static let queue = DispatchQueue(label: "starting guards")
     private static let shared: Locked<StarterConnection> = {
+        // Programs inherit the variable, and may print it.
+        if let url: String = ServiceLease.storeName, url != "kubernetes", PostgresURL(url)?.withoutPasswords != url {
+            KnownSecrets.add(url)
+        }
         atexit { StarterConnection.shared.withLock { $0.end() } }
         return Locked(StarterConnection())
     }()

@@ -193,7 +193,7 @@ package struct ProgramDeclaration: AgentSettings {
             .lease,
             "must have 1 to 512 bytes and no control characters"
         )
-        if ServiceLease.storeName != nil, let problem = ServiceLease.problem(ofKubernetesName: lease) {
+        if ServiceLease.storeName == "kubernetes", let problem = ServiceLease.problem(ofKubernetesName: lease) {
             try Self.require(false, .lease, problem)
         }
         // The cluster allows 510 bytes for the holder, its instance and the value together.
@@ -220,7 +220,7 @@ package struct ProgramDeclaration: AgentSettings {
     }
 
     private static let missingCluster =
-        "\"lease\" needs a cluster: put a client configuration into /etc/holdfast/client.json or HOLDFAST_CONFIG, and reload. In Kubernetes, set HOLDFAST_LEASE_STORE=kubernetes instead. An agent of your own also needs Graph.programLeases"
+        "\"lease\" needs a cluster: put a client configuration into /etc/holdfast/client.json or HOLDFAST_CONFIG, and reload. Without a cluster, set HOLDFAST_LEASE_STORE to kubernetes or to a postgres:// URL. An agent of your own also needs Graph.programLeases"
 
     /// Describes a missing file, user or cluster that would keep the program from starting now. This is only a warning,
     /// because a job or an operator may still provide what is missing.

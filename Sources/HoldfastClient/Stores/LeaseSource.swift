@@ -11,10 +11,12 @@ package enum LeaseSource: Sendable {
 
     /// Returns the store that `ServiceLease.storeName` selects.
     package static func store(named name: String) throws(LeaseClientError) -> any LeaseStore {
+        if PostgresURL(name) != nil { return try PostgresLeaseStore(url: name) }
+        // Do not show the value, because a mistyped URL can contain a password.
         guard name == "kubernetes" else {
             throw LeaseClientError(
                 .configuration,
-                "HOLDFAST_LEASE_STORE is \(name.quotedForShell): set it to kubernetes, or remove it"
+                "HOLDFAST_LEASE_STORE is not valid: set it to kubernetes or to a URL that begins with postgres://, or remove it"
             )
         }
         return try KubernetesLeaseStore.inCluster()

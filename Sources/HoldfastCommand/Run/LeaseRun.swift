@@ -19,7 +19,8 @@ struct LeaseRun: ParsableCommand, Sendable {
             or cannot be extended, the command gets the stop signal, and all its processes are killed before another holder can get \
             the lease. They also end if holdfast is killed.
 
-            In a pod with HOLDFAST_LEASE_STORE=kubernetes, the lease is a Lease of Kubernetes, and needs no controllers.
+            With HOLDFAST_LEASE_STORE=postgres://USER@HOST/DATABASE, the lease is in PostgreSQL, and needs no controllers. In a pod \
+            with HOLDFAST_LEASE_STORE=kubernetes, it is a Lease of Kubernetes.
 
             Exit status: that of the command, 128 + the signal that ended it, 75 if the lease was lost, 69 if the probe failed, 3 if another holder \
             still has the lease after --timeout or with --no-wait, 1 if the cluster is not available then, 4 if the \
