@@ -47,14 +47,14 @@ clean-run:
 test:
 	@Scripts/steps $(or $(ONLY),$(STEPS))
 
-test-all: STEPS += files+age-short+holders-short systemd processes+python
+test-all: STEPS += files+age-short+holders-short+postgres-short systemd processes+python
 test-all: test
 
 test-release:
 	@Scripts/steps $(or $(ONLY),packages tools reference examples consumer optimized)
 
 faults:
-	@Scripts/steps $(or $(ONLY),holders kubernetes signals spellings stack restarts disks pods)
+	@Scripts/steps $(or $(ONLY),holders kubernetes postgres signals spellings stack restarts disks pods)
 
 bench:
 	@$(if $(filter-out $(BENCHMARKS),$(ONLY))$(word 2,$(ONLY)),$(error Choose one of these benchmarks: $(BENCHMARKS)))

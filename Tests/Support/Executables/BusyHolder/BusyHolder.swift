@@ -8,13 +8,15 @@ import ProcessWorkers
 
 /// Keeps competing for leases, and works while it holds them.
 ///
-///     BusyHolder lease|session|election|leadership|tenants|kubernetes
+///     BusyHolder lease|session|election|leadership|tenants|store
 ///     BusyHolder process PROGRAM ARGUMENT...
 @main struct BusyHolder {
     static func main() async throws {
         let duration = Duration.seconds(Scenario.seconds)
-        if CommandLine.arguments[1] == "kubernetes" {
-            let store = try KubernetesLeaseStore.inCluster()
+        if CommandLine.arguments[1] == "store" {
+            let name = Scenario.variable("HOLDFAST_LEASE_STORE")
+            let store: any LeaseStore =
+                try name == "kubernetes" ? KubernetesLeaseStore.inCluster() : PostgresLeaseStore(url: name)
             let election = { @Sendable (lease: Lease) in Election(lease, store: store, as: Contender(for: duration)) }
             return try await Self.runEngine(election) { Self.worker(needing: $0) }
         }

@@ -9,7 +9,7 @@ enum Scenario {
     /// The environment variable `LOAD`. If it is `computing` or `blocking`, the work occupies all of Swift's threads.
     static let load = Self.variable("LOAD")
 
-    private static func variable(_ name: String) -> String { getenv(name).map { String(cString: $0) } ?? "" }
+    static func variable(_ name: String) -> String { getenv(name).map { String(cString: $0) } ?? "" }
 }
 
 private let steps = open("steps", O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
