@@ -17,7 +17,8 @@ final class PostgresConnection {
     /// Begins each transaction. A confirmed write must survive a crash, even if the database's default is faster.
     private static let preamble: String = """
         SELECT pg_is_in_recovery() OR current_setting('transaction_read_only')::boolean,
-            set_config('lock_timeout', '1s', true), set_config('synchronous_commit', 'on', true)
+            set_config('lock_timeout', '100ms', true), set_config('synchronous_commit', 'on', true),
+            set_config('client_min_messages', 'warning', true)
         """
     private static let readOnlyRemedy: String = "name the primary in the URL, or all servers separated by commas"
 
@@ -53,8 +54,12 @@ final class PostgresConnection {
                 "check the user, and the password in the URL or in PGPASSFILE, which needs the mode 0600"
             return LeaseClientError(.unauthorized, "PostgreSQL has refused the log-in: \(remedy) (\(text))")
         }
-        let remedy: String = text.contains("read-only") ? Self.readOnlyRemedy : "check the URL and the server"
-        return LeaseClientError(.unreachable, "cannot use PostgreSQL: \(remedy) (\(text))")
+        let remedy: String =
+            text.contains("read-only") ? Self.readOnlyRemedy : "check the URL, the password and the server"
+        let isMistake: Bool = ["pg_hba.conf", "does not exist", "no such database", " value: "].contains {
+            text.contains($0)
+        }
+        return LeaseClientError(isMistake ? .configuration : .unreachable, "cannot use PostgreSQL: \(remedy) (\(text))")
     }
 
     private func field(_ code: Int32, of result: Libpq.Handle) -> String? {

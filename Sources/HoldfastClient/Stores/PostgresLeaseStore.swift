@@ -13,17 +13,24 @@ public final class PostgresLeaseStore: LeaseStore {
         CREATE TABLE IF NOT EXISTS \(table) (name text PRIMARY KEY, holder text, instance text NOT NULL, \
         token numeric(20) NOT NULL, milliseconds bigint NOT NULL, value text, epoch text NOT NULL)
         """
-    /// Changes whenever writes may have been lost: after a restart, a failover, or a restore of the table.
+    /// Changes whenever writes may have been lost: after a restart, a failover, or a restore that creates the table anew.
     private static let epoch: String =
         "(extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint || '/' || '\(table)'::regclass::oid"
     /// `xmin` is the transaction that has written the row. With the epoch, a standby's wait begins again on another server.
     private static let version: String = "\(epoch) || '/' || xmin::text"
     private static let missingTable: String = "42P01"
+    /// The errors with which the creation of the table fails if another host is faster.
+    private static let createdByOther: [String] = ["23505", "42P07", "42710"]
+
+    private typealias Row = PostgresConnection.Row
+    private typealias Refusal = PostgresConnection.Refusal
+
+    private enum Kind { case read, insertion, update }
 
     /// The connection, which only `queue` uses. That makes it safe to send.
     private final class Session: @unchecked Sendable {
         var connection: PostgresConnection?
-        var hasLoggedIn: Bool = false
+        var hasUsedTable: Bool = false
     }
 
     private let url: String
@@ -36,7 +43,7 @@ public final class PostgresLeaseStore: LeaseStore {
     /// Creates a store without connecting.
     ///
     /// - Parameter url: a URL of libpq, such as `postgres://holdfast@db.example/shop`. libpq's variables, such as
-    ///   `PGPASSFILE`, apply too.
+    ///   `PGPASSFILE`, apply too. Only the URL can change `connect_timeout` and `target_session_attrs`.
     /// - Throws: `LeaseClientError` with the code `configuration` if the URL is not valid, or libpq is missing.
     public init(url: String) throws(LeaseClientError) {
         let library: Libpq = try Libpq.shared.get()
@@ -53,13 +60,14 @@ public final class PostgresLeaseStore: LeaseStore {
         (self.url, self.library) = (url, library)
     }
 
-    /// Returns the row of a lease. A release from before a restart or a failover does not count as one.
+    /// Returns the row of a lease. The release of a tenure that began before a restart or a failover does not count.
     public func read(_ name: String) async throws -> LeaseRecord? {
+        // With the duration 0, a record is not released, and each contender waits for its own duration.
         let query: String = """
             SELECT holder, instance, token, CASE WHEN holder IS NULL AND epoch <> \(Self.epoch) THEN 0 ELSE milliseconds END,
                 value, \(Self.version) FROM \(Self.table) WHERE name = $1
             """
-        guard let row: PostgresConnection.Row = try await self.run(query, on: name) else { return nil }
+        guard let row: Row = try await self.run(query, on: name, as: .read) else { return nil }
         guard let instance: String = row[1], let token: UInt64 = row[2].flatMap({ UInt64($0) }),
             let milliseconds: Int64 = row[3].flatMap({ Int64($0) })
         else {
@@ -82,21 +90,25 @@ public final class PostgresLeaseStore: LeaseStore {
     public func write(_ record: LeaseRecord, to name: String) async throws -> String? {
         let milliseconds: Int64 = .init((record.duration / .milliseconds(1)).rounded(.up))
         let values: [String?] = [record.holder, record.instance, "\(record.token)", "\(milliseconds)", record.value]
-        let (columns, row): (String, String) = (
-            "holder, instance, token, milliseconds, value, epoch", "$2, $3, $4, $5, $6, \(Self.epoch)"
-        )
-        if let version: String = record.version {
-            let update: String =
-                "UPDATE \(Self.table) SET (\(columns)) = (\(row)) WHERE name = $1 AND \(Self.version) = $7"
-            return try await self.run("\(update) RETURNING \(Self.version)", on: name, values + [version])?[0]
+        let columns: String = "holder, instance, token, milliseconds, value, epoch"
+        guard let version: String = record.version else {
+            let insert: String = """
+                INSERT INTO \(Self.table) (name, \(columns)) VALUES ($1, $2, $3, $4, $5, $6, \(Self.epoch))
+                ON CONFLICT DO NOTHING RETURNING \(Self.version)
+                """
+            return try await self.run(insert, on: name, values, as: .insertion)?[0]
         }
-        let insert: String = "INSERT INTO \(Self.table) (name, \(columns)) VALUES ($1, \(row)) ON CONFLICT DO NOTHING"
-        return try await self.run("\(insert) RETURNING \(Self.version)", on: name, values, createsTable: true)?[0]
+        // A tenure keeps the epoch of its claim. It may have expired on the old server, where another one has followed.
+        let update: String = """
+            UPDATE \(Self.table) SET (\(columns)) = ($2, $3, $4, $5, $6, CASE WHEN token = $4 THEN epoch ELSE \(Self.epoch) END)
+            WHERE name = $1 AND \(Self.version) = $7 RETURNING \(Self.version)
+            """
+        return try await self.run(update, on: name, values + [version], as: .update)?[0]
     }
 
     /// Runs a statement whose first parameter is the name of a lease. Returns nil if it finds no row or no table.
-    private func run(_ statement: String, on name: String, _ values: [String?] = [], createsTable: Bool = false)
-        async throws -> PostgresConnection.Row?
+    private func run(_ statement: String, on name: String, _ values: [String?] = [], as kind: Kind)
+        async throws -> Row?
     {
         guard name.utf8.count <= 512, name.utf8.allSatisfy({ $0 >= 0x20 }) else {
             throw LeaseClientError(
@@ -104,10 +116,15 @@ public final class PostgresLeaseStore: LeaseStore {
                 "the name of a lease can have at most 512 bytes, and no control characters"
             )
         }
-        let (result, cancellation): (FirstResult<PostgresConnection.Row?>, CancellationToken) = (.init(), .init())
+        let (result, cancellation): (FirstResult<Row?>, CancellationToken) = (.init(), .init())
         self.queue.async {
             guard !cancellation.isCancelled else { return }
-            result.complete(Result { try self.runNow(statement, [name] + values, createsTable: createsTable) })
+            let cancellations: Int = self.cancellations.withLock { $0 }
+            // A dead connection delays all leases. A standby's read has no time limit, so any caller's limit ends it.
+            let isWanted: () -> Bool = {
+                kind == .read ? self.cancellations.withLock { $0 } == cancellations : !cancellation.isCancelled
+            }
+            result.complete(Result { try self.runNow(statement, [name] + values, as: kind, isWanted) })
         }
         do { return try await result.valueUnlessCancelled() } catch is CancellationError {
             cancellation.cancel()
@@ -116,43 +133,52 @@ public final class PostgresLeaseStore: LeaseStore {
         }
     }
 
-    private func runNow(_ statement: String, _ parameters: [String?], createsTable: Bool) throws -> PostgresConnection
-        .Row?
+    private func runNow(_ statement: String, _ parameters: [String?], as kind: Kind, _ isWanted: () -> Bool) throws
+        -> Row?
     {
         do {
-            do { return try self.firstRow(of: statement, parameters) } catch let refusal as PostgresConnection.Refusal
-                where refusal.state == Self.missingTable
-            {
-                guard createsTable else { return nil }
-                // These codes mean that another host has just created the table.
-                do { _ = try self.firstRow(of: Self.creation, []) } catch let refusal as PostgresConnection.Refusal
-                    where ["23505", "42P07", "42710"].contains(refusal.state)
-                {}
-                return try self.firstRow(of: statement, parameters)
+            let connection = try self.session.connection ?? PostgresConnection(url: self.url, library: self.library)
+            self.session.connection = connection
+            let start: Uptime = .sinceBoot()
+            return try self.firstRow(of: statement, parameters, as: kind) {
+                try connection.firstRow(of: $0, $1) { .sinceBoot() - start > .seconds(isWanted() ? 10 : 1.5) }
             }
-        } catch let refusal as PostgresConnection.Refusal {
+        } catch let refusal as Refusal {
             let problem: String = "PostgreSQL has refused a statement (\(refusal.message))"
             // The role lacks a privilege, or the schema is missing.
             guard ["42501", "3F000"].contains(refusal.state) else { throw LeaseClientError(.refused, problem) }
             let grant: String = "GRANT SELECT, INSERT, UPDATE ON \(Self.table) TO your_role"
-            throw LeaseClientError(.unauthorized, "\(problem): as an administrator, run: \(Self.creation); \(grant);")
+            throw self.softened(
+                .init(.unauthorized, "\(problem): as an administrator, run: \(Self.creation); \(grant);")
+            )
+        } catch let error as LeaseClientError {
+            self.session.connection = nil
+            throw self.softened(error)
         }
     }
 
-    private func firstRow(of statement: String, _ parameters: [String?]) throws -> PostgresConnection.Row? {
+    /// Runs a statement through `run`, and creates the table if an insertion needs it.
+    private func firstRow(
+        of statement: String,
+        _ parameters: [String?],
+        as kind: Kind,
+        _ run: (String, [String?]) throws -> Row?
+    ) throws -> Row? {
         do {
-            let connection = try self.session.connection ?? PostgresConnection(url: self.url, library: self.library)
-            (self.session.connection, self.session.hasLoggedIn) = (connection, true)
-            let (start, cancellations): (Uptime, Int) = (.sinceBoot(), self.cancellations.withLock { $0 })
-            // A dead connection delays all leases. So give it up early if the caller of any of them has lost patience.
-            return try connection.firstRow(of: statement, parameters) {
-                .sinceBoot() - start > .seconds(self.cancellations.withLock { $0 } == cancellations ? 10 : 1.5)
-            }
-        } catch var error as LeaseClientError {
-            self.session.connection = nil
-            // A standby keeps waiting while its password is being replaced.
-            if error.code == .unauthorized, self.session.hasLoggedIn { error.code = .refused }
-            throw error
+            let row: Row? = try run(statement, parameters)
+            self.session.hasUsedTable = true
+            return row
+        } catch let refusal as Refusal where refusal.state == Self.missingTable {
+            guard kind == .insertion else { return nil }
+            do { _ = try run(Self.creation, []) } catch let refusal as Refusal
+                where Self.createdByOther.contains(refusal.state)
+            {}
+            return try run(statement, parameters)
         }
+    }
+
+    /// Lets a standby keep waiting while an administrator replaces its password, or restores its database.
+    private func softened(_ error: LeaseClientError) -> LeaseClientError {
+        error.endsWaitForStore && self.session.hasUsedTable ? LeaseClientError(.refused, error.message) : error
     }
 }
