@@ -23,13 +23,27 @@ package struct PostgresURL {
         let ports: [Substring] = self.location.prefix { $0 != "/" }.split(separator: ",").map {
             ($0.split(separator: "]", omittingEmptySubsequences: false).last ?? "").drop { $0 != ":" }.dropFirst()
         }
-        return self.credentials?.contains { "@/".contains($0) } != true && ports.joined().allSatisfy(\.isNumber)
+        return self.credentials?.contains { "@/?".contains($0) } != true && ports.joined().allSatisfy(\.isNumber)
+            && !self.location.contains { "&=".contains($0) }
+            && !self.parameters.contains { $0.prefix { $0 != "=" }.contains("%") }
     }
 
-    package var withoutPasswords: String {
+    var withoutPasswords: String {
         let user: String = self.credentials.map { "\($0.prefix { $0 != ":" })@" } ?? ""
         let query: String = self.parameters.filter { !$0.hasPrefix("password=") && !$0.hasPrefix("sslpassword=") }
             .joined(separator: "&")
         return self.scheme + user + self.location + (query.isEmpty ? "" : "?\(query)")
+    }
+}
+
+extension ServiceLease {
+    /// `storeName` without passwords. A value that is not valid could have one anywhere, so it is replaced as a whole.
+    package static var publicStoreName: String? { Self.storeName.map(Self.withoutPasswords) }
+
+    package static func withoutPasswords(_ store: String) -> String {
+        guard let url: PostgresURL = PostgresURL(store), url.isUnambiguous else {
+            return store == "kubernetes" ? store : "invalid"
+        }
+        return url.withoutPasswords
     }
 }

@@ -184,8 +184,8 @@ package struct Launch: Sendable {
         setenv("SHELL", user.shell, 1)
         guard user.credentials.user != geteuid() else { return nil }
         for variable in Self.privateVariables { unsetenv(variable) }
-        if let url: PostgresURL = ServiceLease.storeName.flatMap(PostgresURL.init) {
-            setenv("HOLDFAST_LEASE_STORE", url.withoutPasswords, 1)
+        if let store: String = ServiceLease.publicStoreName, store != "kubernetes" {
+            setenv("HOLDFAST_LEASE_STORE", store, 1)
             for variable in ["PGPASSWORD", "PGPASSFILE"] { unsetenv(variable) }
         }
         // Make the program's user the owner of the pseudo-terminal, so that the program can open it as /dev/stdout.

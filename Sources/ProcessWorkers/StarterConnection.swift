@@ -21,9 +21,7 @@ struct StarterConnection {
     private static let queue = DispatchQueue(label: "starting guards")
     private static let shared: Locked<StarterConnection> = {
         // Programs inherit the variable, and may print it.
-        if let url: String = ServiceLease.storeName, url != "kubernetes", PostgresURL(url)?.withoutPasswords != url {
-            KnownSecrets.add(url)
-        }
+        if let store: String = ServiceLease.storeName, store != ServiceLease.publicStoreName { KnownSecrets.add(store) }
         atexit { StarterConnection.shared.withLock { $0.end() } }
         return Locked(StarterConnection())
     }()
