@@ -95,7 +95,7 @@ public struct Contender: Sendable, Hashable {
             "pinned to \(holder), whose time has passed; an operator can end that with 'holdfast lease unpin'"
         case .unavailable(let problem): problem
         case .missingRecord(let wait):
-            "its record is new or was edited, so the work begins in \(wait.components.seconds) s, when any earlier holder has stopped"
+            "its record is new, was edited, or is from before a restart of the store, so the work begins in \(wait.components.seconds) s, when any earlier holder has stopped"
         }
     }
 

@@ -92,6 +92,8 @@ struct StoreHolding: Sendable {
     private var watchBackoff = ExponentialBackoff(first: .milliseconds(100), longest: .seconds(2))
     /// The latest attempt to take the lease.
     private var claim: (token: UInt64, needsProbation: Bool)?
+    /// When the claim or the latest confirmed write was sent.
+    private var lastOwnWrite: Uptime = .zero
     /// The token of the tenure whose work has begun.
     private var heldToken: UInt64?
     private var largestToken: UInt64 = 0
@@ -231,7 +233,7 @@ struct StoreHolding: Sendable {
         case .contending:
             let needsProbation = self.standing == .missing
             self.largestToken = max(min(self.largestToken, .max - 1) + 1, TokenClock.firstToken(at: unixTime))
-            self.claim = (self.largestToken, needsProbation)
+            (self.claim, self.lastOwnWrite) = ((self.largestToken, needsProbation), now)
             record.token = self.largestToken
             // The next holder must also wait for the rest of this contender's probation.
             if needsProbation { record.duration = self.longestDuration }
@@ -372,7 +374,13 @@ struct StoreHolding: Sendable {
 
     private mutating func confirm(_ record: LeaseRecord, sent: Uptime, now: Uptime) {
         if case .contending = self.phase { self.beginTenure(record.token, now: now) }
-        guard case .owning(let token, let worksFrom, _) = self.phase, token == record.token else { return }
+        guard case .owning(let token, var worksFrom, _) = self.phase, token == record.token else { return }
+        // The record may have expired meanwhile, and a failover may have lost the claim of the holder that followed.
+        let previous: Uptime = exchange(&self.lastOwnWrite, with: sent)
+        if self.heldToken == nil, sent > previous + self.own.duration {
+            worksFrom = now + self.longestDuration
+            self.actions.append(.waits(.missingRecord(wait: self.longestDuration)))
+        }
         let (safeUntil, renewAt) = (sent + safeTime(ofGranted: self.own.duration), sent + self.terms.renewAfter)
         self.phase = .owning(
             token: token,

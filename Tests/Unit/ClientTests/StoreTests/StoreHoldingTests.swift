@@ -295,6 +295,32 @@ import Testing
         #expect(written(after: .observed(other.released), at: 30)?.token == 901)
     }
 
+    @Test("a claim whose answer was lost needs a probation if it may have expired", arguments: [10, 16])
+    func expiredClaim(second: Int) {
+        let own = LeaseRecord(holder: "a", instance: "a/1", token: 0, duration: .seconds(15), value: nil, version: nil)
+        let released = LeaseRecord(
+            holder: nil,
+            instance: "b/1",
+            token: 1,
+            duration: .seconds(1),
+            value: nil,
+            version: "1"
+        )
+        let terms = HoldingTerms(duration: own.duration)
+        var holding = StoreHolding(own: own, processPrefix: "a/", terms: terms, waiting: nil, seed: 1, now: .zero)
+        var claim: LeaseRecord?
+        for event in [.timer, .answered(request: 1, .read(released))] as [StoreHolding.Event] {
+            for case .write(_, let record) in holding.handle(event, now: .zero, unixTime: 100) { claim = record }
+        }
+        claim?.version = "2"
+        _ = holding.handle(.answered(request: 2, .failed("lost", retryAfter: nil)), now: .zero, unixTime: 100)
+        let events: [StoreHolding.Event] = [
+            .timer, .answered(request: 3, .read(claim)), .answered(request: 4, .written(version: "3")),
+        ]
+        let actions = events.flatMap { holding.handle($0, now: .seconds(second), unixTime: 100) }
+        #expect(actions.contains { if case .hold = $0 { true } else { false } } == (second < 15))
+    }
+
     @Test("watches that end after their first event are repeated more and more slowly")
     mutating func shortWatches() {
         self.world.add(seconds: 30)
