@@ -20,7 +20,7 @@ package struct GlobalClock: Hashable, Sendable {
 
     package var isSet: Bool { self.base != nil }
 
-    /// Continues from `time`, even if that sets the clock back: a new leader may have counted less time than this clock.
+    /// Continues from `time`, even if that sets the clock back, because a new leader may have counted less time.
     package mutating func set(to time: GlobalTime, now: Duration) {
         (self.base, self.age, self.lastReading) = (time, .zero, now)
     }

@@ -2,7 +2,7 @@ import Dispatch
 import HoldfastExternalPrograms
 import HoldfastUtilities
 
-/// Keeps leases in the table `public.holdfast_leases` of PostgreSQL, and creates that table if it is missing. Thread-safe.
+/// Keeps leases in the table `public.holdfast_leases` of PostgreSQL, which it creates if necessary. Thread-safe.
 ///
 /// The store loads libpq 14 or newer when it is created, so building needs no further package. All leases of one store
 /// share one connection, which may go through PgBouncer in transaction mode. `docs/leases/stores.md` is the guide.
@@ -13,10 +13,10 @@ public final class PostgresLeaseStore: LeaseStore {
         CREATE TABLE IF NOT EXISTS \(table) (name text PRIMARY KEY, holder text, instance text NOT NULL, \
         token numeric(20) NOT NULL, milliseconds bigint NOT NULL, value text, epoch text NOT NULL)
         """
-    /// Changes whenever writes may have been lost: after a restart, a failover, or a restore that creates the table anew.
+    /// Changes whenever writes may have been lost: after a restart, a failover, or a restore of a whole table.
     private static let epoch: String =
         "(extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint || '/' || '\(table)'::regclass::oid"
-    /// `xmin` is the transaction that has written the row. With the epoch, a standby's wait begins again on another server.
+    /// `xmin` is the transaction that has written the row. A new epoch makes each standby begin its wait again.
     private static let version: String = "\(epoch) || '/' || xmin::text"
     private static let missingTable: String = "42P01"
     /// The errors with which the creation of the table fails if another host is faster.

@@ -19,7 +19,8 @@ import Testing
             try await eventually {
                 try #require(try await client.check([CheckRequest("db")])[0].expiresIn) < .seconds(598)
             }
-            let indexes = try await [before, client.list().cursor].compactMap { UInt64(($0 ?? "").prefix { $0 != "." }) }
+            let after = try await client.list().cursor
+            let indexes = [before, after].compactMap { UInt64(($0 ?? "").prefix { $0 != "." }) }
             try #require(indexes.count == 2)
             #expect(indexes[1] - indexes[0] < 50)
         }

@@ -121,7 +121,7 @@ package struct Proposer: Sendable {
     /// allows it.
     ///
     /// - Parameters:
-    ///   - due: the value of `LeaseState.nextEntry`. After that time, reads get an entry, so that they see the expiries.
+    ///   - due: the value of `LeaseState.nextEntry`. From then on, reads get an entry, so that they see expiries.
     ///   - date: the wall clock, in milliseconds since 1970.
     package mutating func propose(
         _ waiting: SubmissionBatch,
