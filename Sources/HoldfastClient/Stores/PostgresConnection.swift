@@ -22,15 +22,24 @@ final class PostgresConnection {
         """
     private static let readOnlyRemedy: String = "name the primary in the URL, or all servers separated by commas"
 
+    /// Whether libpq may not look for a client certificate in its default place, as with `ProtectHome=yes`. It would
+    /// then fail, or silently connect without TLS. It does accept a certificate that does not exist.
+    private static var isHomeHidden: Bool {
+        guard getenv("PGSSLCERT") == nil, let home: String = getenv("HOME").map({ String(cString: $0) }) else {
+            return false
+        }
+        return access("\(home)/.postgresql/postgresql.crt", F_OK) != 0 && errno == EACCES
+    }
+
     private let library: Libpq
     private let handle: Libpq.Handle
     private var warning: String?
 
     init(url: String, library: Libpq) throws(LeaseClientError) {
         // Later keys take precedence, so the URL can change these.
-        let settings: KeyValuePairs<String, String> = [
+        let settings: KeyValuePairs<String, String?> = [
             "connect_timeout": "3", "target_session_attrs": "read-write", "fallback_application_name": "holdfast",
-            "dbname": url, "client_encoding": "UTF8",
+            "sslcert": Self.isHomeHidden ? "/dev/null/none" : nil, "dbname": url, "client_encoding": "UTF8",
         ]
         self.library = library
         self.handle = withCStrings(settings.map(\.key)) { keys in
