@@ -90,7 +90,7 @@ public struct ClientConfiguration: Codable, Sendable, Hashable {
         guard let path = Self.defaultPath else {
             throw LeaseClientError(
                 .configuration,
-                "there is no configuration: copy the file from 'holdfast account add --save' to /etc/holdfast/client.json or ~/.config/holdfast/client.json, or set HOLDFAST_CONFIG to its path. 'lease run' needs no cluster with HOLDFAST_LEASE_STORE=kubernetes or HOLDFAST_LEASE_STORE=postgres://..."
+                "there is no configuration: copy the file from 'holdfast account add --save' to /etc/holdfast/client.json or ~/.config/holdfast/client.json, or set HOLDFAST_CONFIG to its path. 'lease run', 'lease check' and 'lease watch' need no cluster with HOLDFAST_LEASE_STORE=kubernetes or HOLDFAST_LEASE_STORE=postgres://..."
             )
         }
         return try Self.load(path: path)

@@ -74,7 +74,9 @@ public struct Election: Sendable {
         @Sendable func onWait(_ reason: WaitReason) {
             // Warn once in each outage, although the text of the problem can change.
             if !hasWarned.withLock({ exchange(&$0, with: !reason.hasHolder) }), !reason.hasHolder {
-                logger?.warning("the lease \(self.lease) waits for the cluster: \(reason)")
+                logger?.warning(
+                    "the lease \(self.lease) waits for the \(self.source.client == nil ? "store" : "cluster"): \(reason)"
+                )
             }
             if case .missingRecord = reason { logger?.notice("waiting for the lease \(self.lease): \(reason)") }
             reportWait(reason)

@@ -107,7 +107,7 @@ extension ClientConfiguration {
     static func loadForCommand() throws -> ClientConfiguration {
         guard ServiceLease.storeName == nil else {
             throw CommandError(
-                "only 'lease run', 'lease check' and 'lease watch' work with HOLDFAST_LEASE_STORE: use 'kubectl get lease' or the table holdfast_leases, or remove the variable to reach holdfastd"
+                "only 'lease run', 'lease check' and 'lease watch' work with HOLDFAST_LEASE_STORE: use \(ServiceLease.storeName == "kubernetes" ? "'kubectl get lease'" : "the table holdfast_leases"), or remove the variable to reach holdfastd"
             )
         }
         return try .loadFromEnvironment()

@@ -220,7 +220,7 @@ package struct ProgramDeclaration: AgentSettings {
     }
 
     private static let missingCluster =
-        "\"lease\" needs a cluster: put a client configuration into /etc/holdfast/client.json or HOLDFAST_CONFIG, and reload. Without a cluster, set HOLDFAST_LEASE_STORE to kubernetes or to a postgres:// URL. An agent of your own also needs Graph.programLeases"
+        "\"lease\" needs a cluster: put a client configuration into /etc/holdfast/client.json or HOLDFAST_CONFIG, and reload. Without a cluster, set HOLDFAST_LEASE_STORE to kubernetes or to a postgres:// URL, also for 'check'. An agent of your own also needs Graph.programLeases"
 
     /// Describes a missing file, user or cluster that would keep the program from starting now. This is only a warning,
     /// because a job or an operator may still provide what is missing.

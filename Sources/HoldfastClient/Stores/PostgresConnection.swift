@@ -60,7 +60,7 @@ final class PostgresConnection {
             .split(whereSeparator: \.isWhitespace).joined(separator: " ")
         if self.library.needsPassword(self.handle) == 1 || text.contains("authentication failed") {
             let remedy: String =
-                "check the user, and the password in the URL or in PGPASSFILE, which needs the mode 0600"
+                "check the user, and the password in the URL or in PGPASSFILE, which this user must own, with the mode 0600"
             return LeaseClientError(.unauthorized, "PostgreSQL has refused the log-in: \(remedy) (\(text))")
         }
         let remedy: String =
@@ -68,7 +68,10 @@ final class PostgresConnection {
         let isMistake: Bool = ["pg_hba.conf", "does not exist", "no such database", " value: "].contains {
             text.contains($0)
         }
-        return LeaseClientError(isMistake ? .configuration : .unreachable, "cannot use PostgreSQL: \(remedy) (\(text))")
+        return LeaseClientError(
+            isMistake ? .configuration : .unreachable,
+            "PostgreSQL is not available: \(remedy) (\(text))"
+        )
     }
 
     private func field(_ code: Int32, of result: Libpq.Handle) -> String? {

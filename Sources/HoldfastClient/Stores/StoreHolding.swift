@@ -145,7 +145,7 @@ struct StoreHolding: Sendable {
         }
         if let pending = self.pending, pending.sent + pending.limit <= now {
             self.expect(requestsToTake: max(self.patience, pending.limit))
-            self.receive(.failed("the store has not answered within \(pending.limit)", retryAfter: nil), now: now)
+            self.receive(.failed("the store has not answered in time", retryAfter: nil), now: now)
             // The store has answered a read, so a write that may still get more time is no reason to give up.
             if pending.record != nil, self.patience > pending.limit { self.isFailing = false }
         }
