@@ -13,8 +13,9 @@ extension Simulation {
         let mayGoBack = self.controllers.contains {
             $0 !== controller && !$0.wasUpgraded && self.members[$0.server.id] != nil && !$0.isGone
         }
+        let mayBeOld = mayGoBack || !controller.wasUpgraded && controller.startCount > 1
         let isFirstStart = self.now == 0
-        let isOld = self.mixesReleases && (isFirstStart || mayGoBack && self.random.chance(permille: 200))
+        let isOld = self.mixesReleases && (isFirstStart || mayBeOld && self.random.chance(permille: 200))
         let previous: FormatSet = .of(logEntry: FormatSet.newest.logEntry - 1)
         controller.formats = isOld && !self.hasProposedNewestFormats ? previous : .newest
         if controller.formats == .newest { controller.wasUpgraded = true }
