@@ -14,7 +14,8 @@ final class PostgresConnection {
         let message: String
     }
 
-    /// Begins each transaction. A confirmed write must survive a crash, even if the database's default is faster.
+    /// The first statement of each transaction. It turns `synchronous_commit` on, so that a confirmed write survives a
+    /// crash even if the database has turned that setting off.
     private static let preamble: String = """
         SELECT pg_is_in_recovery() OR current_setting('transaction_read_only')::boolean,
             set_config('lock_timeout', '100ms', true), set_config('synchronous_commit', 'on', true),
@@ -22,8 +23,8 @@ final class PostgresConnection {
         """
     private static let readOnlyRemedy: String = "name the primary in the URL, or all servers separated by commas"
 
-    /// Whether libpq may not look for a client certificate in its default place, as with `ProtectHome=yes`. It would
-    /// then fail, or silently connect without TLS. It does accept a certificate that does not exist.
+    /// Whether the default path of the client certificate is inaccessible, as with `ProtectHome=yes`. libpq would then
+    /// fail, or silently connect without TLS. It has no such problem with a path that does not exist.
     private static var isHomeHidden: Bool {
         guard getenv("PGSSLCERT") == nil, let home: String = getenv("HOME").map({ String(cString: $0) }) else {
             return false

@@ -98,7 +98,8 @@ public final class PostgresLeaseStore: LeaseStore {
                 """
             return try await self.run(insert, on: name, values, as: .insertion)?[0]
         }
-        // A tenure keeps the epoch of its claim. It may have expired on the old server, where another one has followed.
+        // A renewal keeps the epoch of its claim. Otherwise it would make a lease from before a failover look new,
+        // although the old server may have granted that lease to another holder since.
         let update: String = """
             UPDATE \(Self.table) SET (\(columns)) = ($2, $3, $4, $5, $6, CASE WHEN token = $4 THEN epoch ELSE \(Self.epoch) END)
             WHERE name = $1 AND \(Self.version) = $7 RETURNING \(Self.version)
@@ -120,7 +121,8 @@ public final class PostgresLeaseStore: LeaseStore {
         self.queue.async {
             guard !cancellation.isCancelled else { return }
             let cancellations: Int = self.cancellations.withLock { $0 }
-            // A dead connection delays all leases. A standby's read has no time limit, so any caller's limit ends it.
+            // All leases share the connection, and a standby's read has no time limit. So a read gives up when any
+            // caller is cancelled, or it could block them all on a dead connection.
             let isWanted: () -> Bool = {
                 kind == .read ? self.cancellations.withLock { $0 } == cancellations : !cancellation.isCancelled
             }

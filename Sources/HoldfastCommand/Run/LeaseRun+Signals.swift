@@ -34,7 +34,7 @@ extension LeaseRun {
             client.beginConnecting()
             return client
         }
-        // Reap the guard on every path, because process 1 of a container may not.
+        // Wait for the guard's exit before each return. In a container, an orphaned guard could remain a zombie.
         let endGuard: @Sendable () async -> Void = { await (try? commandGuard.get())?.end() }
         guard let command: LeaseRun = try? Self.parse(arguments) else { return await endGuard() }
         let termination: Termination = await command.outcome(commandGuard, client)

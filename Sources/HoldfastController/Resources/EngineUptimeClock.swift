@@ -17,7 +17,7 @@ extension UptimeClock where Self == EngineUptimeClock {
 }
 
 extension UptimeClock {
-    /// Returns the next moment at which workers poll that have this interval. They wake the process together.
+    /// Returns the time of the next poll. Workers with the same interval get the same time, so the process wakes once.
     package func nextPoll(every interval: Duration) -> Uptime {
         // Controllers on one host poll at different moments.
         let phase: Duration = (self as? EngineUptimeClock)?.clock.isReal == true ? pollPhase : .zero

@@ -2,7 +2,8 @@
 // the multiples of a third of the requested duration, in global time.
 
 extension LeaseState {
-    /// Whether answers name the moments for renewals. More clients would cause a burst, and share entries anyway.
+    /// Whether answers tell clients when to renew. Above this number, simultaneous renewals would cause a burst of
+    /// load, and renewals are frequent enough to share log entries anyway.
     package var sharesRenewals: Bool { self.count + self.candidateCount <= 500 }
 }
 

@@ -8,7 +8,8 @@ extension LeaseState {
     /// the replicas still compare their states at the first entry of each minute.
     var longestSilence: UInt64 { self.count > 0 ? 11_000 : 60_000 }
 
-    /// Stored results leave only with entries, and count against limits. So this many keep up an entry each second.
+    /// With this many stored results, the leader proposes an entry each second. Only an entry removes old results,
+    /// which would otherwise count against the limits for longer.
     private static let manyResults: Int = 10_000
 
     /// The global time at which the leader must propose an entry, unless an operation causes one earlier.

@@ -238,7 +238,7 @@ package final class Simulation {
         if let index = event.controller, index < self.controllers.count, self.now < self.controllers[index].pausedUntil
         {
             // A process that continues finds its sockets and timers ready, and handles them in any order.
-            // Reads often come first, because a replaced leader does not know of its successor yet.
+            // Favor reads, to test that a replaced leader gives no stale answer before it learns of its successor.
             let delay: UInt64 = if case .read = event { self.random.pick(0...2) } else { self.random.pick(1...3) }
             return self.queue.schedule(event, at: self.controllers[index].pausedUntil + delay)
         }

@@ -33,7 +33,7 @@ package struct Proposer: Sendable {
 
     private let operationLimit: Int
     private let firstTime: GlobalTime
-    /// Whether `clock` has left out time that the leader's clock may have counted.
+    /// Whether `clock` may be behind the leader's clock, as after a restart or a pause of this process.
     private var hasLostTime: Bool = true
     /// When this controller last asked for an entry because of `hasLostTime`.
     private var lastRequest: Duration?
@@ -90,8 +90,9 @@ package struct Proposer: Sendable {
         if self.lastRequest != nil { (self.hasLostTime, self.lastRequest) = (false, nil) }
     }
 
-    /// Returns whether this follower must ask the leader for an entry now, because its clock is behind. Call this only
-    /// while it is caught up, because an old entry does not show the present time.
+    /// Returns whether this follower must ask the leader for a new log entry now. The time in that entry corrects
+    /// `clock`. Call this only when the follower has caught up with the log, or it could take an old entry for the new
+    /// one.
     package mutating func beginEntryRequest(formats: @autoclosure () -> FormatSet, now: Duration) -> Bool {
         guard self.hasLostTime, self.rejection != nil, formats().allowsSilence else { return false }
         if let last: Duration = self.lastRequest, now < last + .seconds(1) { return false }
