@@ -1,6 +1,7 @@
 import FoundationEssentials
 import Glibc
 import HoldfastController
+import HoldfastUtilities
 
 /// Fills an empty data directory completely or not at all. The directory can be a mount point, so it cannot be replaced
 /// by renaming another directory.

@@ -228,10 +228,3 @@ package func writePrivate(_ text: String, to path: String) throws {
     try FileManager.default.setAttributes([.posixPermissions: 0o600], ofItemAtPath: path)
     try synchronize(path)
 }
-
-/// Waits until the contents of a file or directory are on the disk.
-package func synchronize(_ path: String) throws {
-    let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-    defer { close(descriptor) }
-    guard fsync(descriptor) == 0 else { throw CocoaError(.fileWriteUnknown) }
-}
