@@ -93,6 +93,8 @@ package enum LeaseNamespace {
     /// another lease in the same model with the same instance and the duration 0, that lease lasts as long as the
     /// session.
     package static let session = "session"
+    /// The namespace in the key of each `StoredRecord`.
+    package static let record: String = "record"
 }
 
 /// The kinds of namespaces that have their own time series in the metrics. Clients can choose any namespace, so the

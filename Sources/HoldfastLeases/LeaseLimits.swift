@@ -37,6 +37,8 @@ package enum LeaseLimits {
     package static let pins = 100_000
     package static let pinsPerKey = 256
     package static let accounts = 10_000
+    /// The maximum number of records in a cluster.
+    package static let records: Int = 100_000
     /// The maximum number of leases that expire when one log entry is applied, so that no entry takes long to apply. If
     /// more leases must expire, the others follow with the next entries.
     package static let expiriesPerBatch = 8_192

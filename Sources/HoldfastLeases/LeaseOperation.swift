@@ -90,12 +90,15 @@ package indirect enum LeaseCommand: Hashable, Sendable {
     case changeModel(String, to: StoredModel?, version: UInt64)
     /// Changes the cluster's `Restoration`. The result is `notHeld` if that has no effect.
     case changeRestoration(Restoration.Change)
+    /// Creates, replaces or removes a record. The result is `notHeld` unless the record has the value `previous`, which
+    /// is nil for a missing record.
+    case replaceRecord(LeaseKey, previous: String?, with: StoredRecord?)
 
-    /// The lease of the command, if it has one.
+    /// The lease or the record of the command, if it has one.
     package var key: LeaseKey? {
         switch self {
         case .claim(let key, _, _), .candidate(let key, _, _, _, _), .extend(let key, _, _), .revoke(let key, _, _),
-            .pin(let key, _), .unpin(let key, _), .resolve(let key, _, _):
+            .pin(let key, _), .unpin(let key, _), .resolve(let key, _, _), .replaceRecord(let key, _, _):
             key
         case .changeAccount, .rotateToken, .changeModel, .changeRestoration: nil
         }
@@ -106,7 +109,9 @@ package indirect enum LeaseCommand: Hashable, Sendable {
         switch self {
         case .claim(_, _, let milliseconds), .candidate(_, _, let milliseconds, _, _), .extend(_, _, let milliseconds):
             milliseconds
-        case .revoke, .pin, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel, .changeRestoration: nil
+        case .revoke, .pin, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel, .changeRestoration,
+            .replaceRecord:
+            nil
         }
     }
 }
@@ -137,7 +142,7 @@ package struct LeaseOperation: Hashable, Sendable {
         case .pin: .pin
         case .unpin: .unpin
         case .resolve: .resolve
-        case .changeAccount, .rotateToken, .changeModel, .changeRestoration: .account
+        case .changeAccount, .rotateToken, .changeModel, .changeRestoration, .replaceRecord: .account
         }
     }
 
@@ -150,7 +155,7 @@ package struct LeaseOperation: Hashable, Sendable {
         switch self.command {
         case .claim(_, let holder, _), .candidate(_, let holder, _, _, _), .extend(_, let holder, _): holder
         case .revoke(_, let holder, _): holder
-        case .pin, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel, .changeRestoration: nil
+        case .pin, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel, .changeRestoration, .replaceRecord: nil
         }
     }
 
@@ -161,6 +166,7 @@ package struct LeaseOperation: Hashable, Sendable {
             switch self.command {
             case .pin(_, let entity), .unpin(_, let entity?): entity.utf8.count
             case .resolve: 32
+            case .replaceRecord: 3 * LeaseLimits.nameBytes
             case .changeAccount, .rotateToken, .changeModel, .changeRestoration: 2 * LeaseLimits.nameBytes
             case .claim, .candidate, .extend, .revoke, .unpin: self.holder?.text.utf8.count ?? 0
             }
@@ -192,14 +198,14 @@ package struct LeaseBatch: Hashable, Sendable {
     /// candidate: pins keep such a lease from expiring only after the new holder has claimed or extended it.
     ///
     /// The first entry of version 10 switches the state to the rules of `LeaseState.hasRulesOfVersion10`. With
-    /// version 11, a cluster can close again, and keeps a `ServiceRecord`.
+    /// version 11, a cluster can close again, and keeps a `ServiceRecord` and a `RecordTable`.
     package var version: UInt8
 
     /// The oldest version of the log entry format that can encode these operations.
     package var oldestVersion: UInt8 {
         self.operations.reduce(8) { version, operation in
             switch operation.command {
-            case .changeRestoration(.close): max(version, 11)
+            case .changeRestoration(.close), .replaceRecord: max(version, 11)
             case .changeRestoration(.open(_, let forced)) where !forced.isEmpty: max(version, 11)
             case .changeRestoration: max(version, 10)
             case .rotateToken: max(version, 9)

@@ -49,7 +49,7 @@ package enum OperationResult: Hashable, Sendable {
     case revoking(remainingMilliseconds: UInt64)
     /// A pin or unpin was applied. The value is true if the lease had at least one pin afterwards.
     case pinned(Bool)
-    /// An account, a model or the `Restoration` has changed.
+    /// An account, a model, a record or the `Restoration` has changed.
     case accountChanged
     /// The claim or extension had no effect, because the cluster grants nothing until it is open.
     case closed(Closed)

@@ -28,7 +28,7 @@ extension LeaseCommand {
     private enum Tag: UInt8 {
         case claim = 1
         case candidate, extend, revoke, pin, unpin, resolve, changeAccount, changeModel, rotateToken
-        case open, predecessorEnded, forcedOpen, close
+        case open, predecessorEnded, forcedOpen, close, replaceRecord
     }
 
     func encode(into bytes: inout [UInt8]) {
@@ -95,6 +95,11 @@ extension LeaseCommand {
         case .changeRestoration(.predecessorEnded(let address)):
             bytes.append(Tag.predecessorEnded.rawValue)
             bytes.append(text: address)
+        case .replaceRecord(let key, let previous, let record):
+            begin(.replaceRecord, key)
+            bytes.append(optionalText: previous)
+            bytes.append(flag: record != nil)
+            record?.encode(into: &bytes)
         }
     }
 
@@ -151,6 +156,12 @@ extension LeaseCommand {
         case .close:
             self = try .changeRestoration(.close(rival: reader.predecessors(), lastToken: reader.varint("token")))
         case .predecessorEnded: self = .changeRestoration(.predecessorEnded(peerAddress: try reader.text("address")))
+        case .replaceRecord:
+            self = try .replaceRecord(
+                reader.key(),
+                previous: reader.optionalText("previous value"),
+                with: reader.flag("record") ? StoredRecord(from: &reader) : nil
+            )
         }
     }
 }

@@ -68,6 +68,7 @@ private struct SnapshotReader {
         if self.version >= 10 {
             state.service.since = GlobalTime(milliseconds: try self.bytes.varint("end of the last outage"))
             state.service.lastDate = try self.bytes.varint("last date")
+            state.records = try RecordTable(from: &self.bytes)
         }
         try self.bytes.finish("snapshot")
         return state

@@ -105,6 +105,7 @@ extension LeaseState {
         if self.formats.snapshot >= 10 {
             bytes.append(varint: self.service.since.milliseconds)
             bytes.append(varint: self.service.lastDate)
+            self.records.encode(into: &bytes)
         }
         bytes.append(word: bytes.withUnsafeBytes(Self.snapshotChecksum))
         return bytes

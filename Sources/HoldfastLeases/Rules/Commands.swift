@@ -52,6 +52,8 @@ extension LeaseState {
         case .changeModel(let name, let model, let version):
             outcome = self.changeModel(name, to: model, basedOn: version)
         case .changeRestoration(let change): outcome = self.changeRestoration(change)
+        case .replaceRecord(let key, let previous, let new):
+            return self.replaceRecord(key, previous: previous, with: new)
         }
         return .stored(outcome)
     }
@@ -137,7 +139,10 @@ extension LeaseState {
         let command = LeaseCommand.changeModel(name, to: model, version: version)
         let outcome = self.changeAccounts(command, basedOn: version) { $0.models[name] = model }
         guard outcome.kind == .accountChanged else { return outcome }
-        if let removed { self.removedModels.insert(removed) }
+        if let removed {
+            self.removedModels.insert(removed)
+            self.records.removeAll(inModel: removed)
+        }
         if let model { self.removedModels.remove(model.uuid) }
         return outcome
     }
@@ -175,6 +180,10 @@ extension LeaseCommand {
         case .revoke(_, let holder, _): return holder.flatMap(LeaseLimits.violation(of:))
         case .pin(_, let entity), .unpin(_, let entity?): return LeaseLimits.violation(of: entity, as: "entity")
         case .unpin(_, entity: nil), .resolve, .changeRestoration(.predecessorEnded): return nil
+        case .replaceRecord(_, _, let record):
+            return record.flatMap {
+                LeaseLimits.violation(of: $0.value, as: "value") ?? LeaseLimits.violation(of: $0.owner, as: "owner")
+            }
         case .changeRestoration(.close(let rival, _)): return rival.isEmpty ? "the other cluster has no members" : nil
         case .changeRestoration(.open(let wait, _)):
             return wait <= LeaseLimits.longest ? nil : "the wait is over \(LeaseLimits.longest) ms"

@@ -281,6 +281,7 @@ enum ResultPriority: Int, CaseIterable, Sendable {
         case .claim(let key, _, _), .candidate(let key, _, _, _, _):
             self = key.isSingularController ? .critical : .claim
         case .extend(let key, _, _): self = key.isSingularController || key.isSession ? .critical : .extend
+        case .replaceRecord: self = .claim
         case .revoke, .pin, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel, .changeRestoration:
             self = .critical
         }

@@ -3,7 +3,7 @@ extension LeaseState {
     /// `Restoration`.
     ///
     /// Leases keep their holders and their remaining time, but get new fencing tokens, because the old cluster may have
-    /// issued larger tokens after the backup. Pins and accounts are kept. Sessions, candidates, the accounts' previous
+    /// issued larger tokens after the backup. Pins, records and accounts are kept. Sessions, candidates, the accounts' previous
     /// secret tokens and the outcomes of operations are dropped.
     ///
     /// - Parameters:
@@ -30,7 +30,7 @@ extension LeaseState {
             new.table.insert(key, holder: lease.holder, record)
         }
         new.restoration?.restoredTokens = firstToken...new.lastToken.rawValue
-        (new.accounts, new.removedModels) = (self.accounts, self.removedModels)
+        (new.accounts, new.removedModels, new.records) = (self.accounts, self.removedModels, self.records)
         new.accounts.accounts = self.accounts.accounts.filter { keepsAccount($0.key) }
         new.accounts.oldTokens = [:]
         return new

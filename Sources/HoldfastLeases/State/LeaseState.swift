@@ -2,7 +2,7 @@ import HeapModule
 package import HoldfastConsensus
 package import HoldfastUtilities
 
-/// All held leases, all pins, the accounts, and the results of recent operations. Every controller has a copy of this
+/// All held leases, all pins, the accounts, the records, and the results of recent operations. Every controller has a copy of this
 /// state. Two controllers that have applied the same log entries have the same state, except for the properties that
 /// snapshots omit.
 ///
@@ -25,6 +25,7 @@ package struct LeaseState: Sendable {
     package internal(set) var history = LeaseHistory()
     package internal(set) var accounts = AccountTable()
     var removedModels = RemovedModels()
+    var records: RecordTable = .init()
     /// Nil unless the cluster was restored from a backup, or was closed by another one.
     package internal(set) var restoration: Restoration?
     var service = ServiceRecord()

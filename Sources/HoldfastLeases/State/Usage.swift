@@ -2,7 +2,7 @@
 package struct Usage: Sendable, Hashable, AdditiveArithmetic {
     package static let zero = Usage()
 
-    /// Held leases and candidacies.
+    /// Held leases, candidacies and records.
     package var leases: Int
     package var pins: Int
     package var bytes: Int
@@ -56,13 +56,16 @@ struct UsageTable: Sendable {
 }
 
 extension LeaseState {
-    /// The size of all leases, candidacies and pins.
-    package var bytes: Int { self.table.usage.bytes + self.table.candidates.usage.bytes }
+    /// The size of all leases, candidacies, pins and records.
+    package var bytes: Int { self.table.usage.bytes + self.table.candidates.usage.bytes + self.records.usage.bytes }
 
     /// Returns the leases, pins and bytes that a user has in these models. `name` is any holder name of that user. A
     /// candidacy that has ended is usually counted for up to one more second.
     package func usage(of name: String, in models: [String]) -> Usage {
-        models.reduce(.zero) { $0 + self.table.usage[name, $1] + self.table.candidates.usage[name, $1] }
+        models.reduce(.zero) { (sum: Usage, model: String) in
+            let leases: Usage = self.table.usage[name, model] + self.table.candidates.usage[name, model]
+            return sum + leases + (self.records.byKey.isEmpty ? .zero : self.records.usage[name, model])
+        }
     }
 
     /// Returns how many leases, pins and bytes a command can add to the state.
@@ -82,6 +85,8 @@ extension LeaseState {
         case .pin(let key, let entity):
             return self.pins(key).contains(where: entity.hasSameBytes)
                 ? .zero : Usage(pins: 1, bytes: Usage.bytes(of: key, entity))
+        case .replaceRecord(let key, let previous, let new):
+            return previous == nil && new != nil ? RecordTable.usage(of: key) : .zero
         case .extend, .revoke, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel, .changeRestoration:
             return .zero
         }

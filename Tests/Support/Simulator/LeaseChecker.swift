@@ -376,7 +376,7 @@ struct LeaseChecker {
             try self.accounts.rotated(name, until: end, basedOn: version, result)
             self.totals[.rotations] += 1
         case .changeRestoration(let change): self.changedRestoration(change)
-        case .resolve, .changeModel: break
+        case .resolve, .changeModel, .replaceRecord: break
         }
     }
 

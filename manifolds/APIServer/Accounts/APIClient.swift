@@ -110,7 +110,9 @@ final class APIClient: Sendable {
             for operation in operations where operation.kind.requestsLease { try self.checkHolder(of: operation) }
         }
         try self.checkRate(of: operations, raft: raft)
-        guard operations.contains(where: { $0.kind == .claim || $0.kind == .pin }) else { return .zero }
+        guard operations.contains(where: { $0.kind == .claim || $0.kind == .pin || $0.kind == .account }) else {
+            return .zero
+        }
         guard let raft else {
             // Raft is not running, so the quota checks below cannot read the leases. Let an administrator's call pass
             // anyway. The only limit for administrators is the total size of the state, and the leader checks that

@@ -84,7 +84,7 @@ final class AuditLog: Sendable {
         switch operation.command {
         case .revoke(_, nil, _), .pin, .unpin: true
         case .claim, .candidate, .extend, .revoke, .resolve, .changeAccount, .rotateToken, .changeModel,
-            .changeRestoration:
+            .changeRestoration, .replaceRecord:
             false
         }
     }
@@ -98,7 +98,7 @@ final class AuditLog: Sendable {
             case .pin(_, let entity): action = "a pin for \(entity)"
             case .unpin(_, let entity): action = "the removal of " + (entity.map { "the pin for \($0)" } ?? "all pins")
             case .claim, .candidate, .extend, .revoke, .resolve, .changeAccount, .rotateToken, .changeModel,
-                .changeRestoration:
+                .changeRestoration, .replaceRecord:
                 continue
             }
             let result =

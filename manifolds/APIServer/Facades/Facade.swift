@@ -104,7 +104,7 @@ struct FacadeRegistry: Sendable {
     static let all = FacadeRegistry(
         [
             .admin, .pinger, .leadershipService, .leadershipPinning, .singular, .raftLease, .lease, .cluster, .engine,
-            .account, .model, .certificates, .members, .backup, .overview,
+            .account, .model, .certificates, .members, .backup, .overview, .record,
         ]
             + Facade.jujuModel
     )

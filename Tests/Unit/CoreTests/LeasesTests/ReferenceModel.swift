@@ -155,7 +155,8 @@ struct ReferenceModel {
             return .pinned(!self.pins[key, default: []].isEmpty)
         // This reference implementation does not support these commands. It leaves out candidates (clients that queue
         // for a lease) and sessions, because the simulator checks them.
-        case .candidate, .resolve, .changeAccount, .rotateToken, .changeModel, .changeRestoration: return .invalid("")
+        case .candidate, .resolve, .changeAccount, .rotateToken, .changeModel, .changeRestoration, .replaceRecord:
+            return .invalid("")
         }
     }
 

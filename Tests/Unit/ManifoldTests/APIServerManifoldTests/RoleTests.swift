@@ -31,7 +31,7 @@ import Testing
     }
 
     private static let forUsers = [
-        "Lease", "Model", "Overview", "ModelManager", "Controller", "ModelConfig", "Client", "AllWatcher",
+        "Lease", "Model", "Record", "Overview", "ModelManager", "Controller", "ModelConfig", "Client", "AllWatcher",
     ]
 
     @Test(

@@ -153,7 +153,7 @@ extension LeaseCommand {
         switch self {
         case .claim(_, let holder, _), .candidate(_, let holder, _, _, _), .extend(_, let holder, _): holder
         case .revoke(_, let holder, _): holder
-        case .pin, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel, .changeRestoration: nil
+        case .pin, .unpin, .resolve, .changeAccount, .rotateToken, .changeModel, .changeRestoration, .replaceRecord: nil
         }
     }
 }
