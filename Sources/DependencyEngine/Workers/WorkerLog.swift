@@ -110,7 +110,7 @@ struct WorkerLogHandler: LogHandler {
 extension String {
     /// Returns the text with at most `limit` bytes of UTF-8. If the text was longer, it ends with "…". The text is
     /// never cut within a Unicode scalar.
-    func cut(to limit: Int) -> String {
+    package func cut(to limit: Int) -> String {
         guard self.utf8.count > limit else { return self }
         var end = self.utf8.index(self.utf8.startIndex, offsetBy: max(limit - 3, 0))
         while end.samePosition(in: self.unicodeScalars) == nil { end = self.utf8.index(before: end) }
