@@ -57,6 +57,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
                 protectsDeclarations: protectsDeclarations,
                 loader: loader,
                 faults: control.faults,
+                stateDirectory: stateDirectory,
                 logger: logger
             )
         }
@@ -197,6 +198,7 @@ package struct ConfiguredEngine<Settings: AgentSettings>: Sendable {
                 for row in settings.table { Terminal.printResult("\(row.key) = \(row.value) (\(row.source))") }
             }
             try control.plugins?.requireAll()
+            for line in control.plugins?.programs.flatMap(\.nextTimes) ?? [] { Terminal.printResult(line) }
             let manifolds = await control.engine.report().manifolds
             let required = manifolds.flatMap(\.inputs).filter(\.kind.isRequiredAtStart).map(\.name)
             let installed = manifolds.filter { $0.state != .unknown }.map(\.name)

@@ -30,6 +30,8 @@ public struct Contender: Sendable, Hashable {
     public var grace: Duration?
     /// A text that other clients can read during the tenure; see `ClaimRequest.value`.
     public var value: String?
+    /// Whether to leave a lease in a store to others for a moment if this process was the last to release it.
+    package var yieldsAfterRelease: Bool = true
 
     /// Creates a contender. The values are checked when it claims a lease.
     public init(

@@ -93,7 +93,11 @@ extension Graph {
 private struct SourceLeases: ProgramLeases {
     let source: LeaseSource
 
+    var records: (any JobRecordStore)? { self.source }
+
     func program(_ program: Program, holding lease: String, on terms: ServiceLease) -> Program {
-        program.holding(Election(Lease(lease), source: self.source, as: Contender(terms)), slots: terms.slots)
+        var contender: Contender = .init(terms)
+        contender.yieldsAfterRelease = program.scheduledJob == nil
+        return program.holding(Election(Lease(lease), source: self.source, as: contender), slots: terms.slots)
     }
 }

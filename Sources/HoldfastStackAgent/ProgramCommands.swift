@@ -8,7 +8,7 @@ import HoldfastWire
 struct StartPrograms: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "start",
-        abstract: "Start stopped or manual programs, and wait until they are ready or done."
+        abstract: "Start stopped or manual programs, or run scheduled jobs now, and wait for the result."
     )
 
     @OptionGroup var programs: ChangeOptions<StackAddress>

@@ -78,7 +78,7 @@ struct Stack: FileSetRules {
         let selected = programs.inputs(of: self.selection).union(self.selection)
         let startsOnRequest = selected.isEmpty ? entry.declaration.manual : !selected.contains(entry.name)
         var adapted = entry
-        if self.awaits(entry) { adapted.declaration.endsStack = true }
+        if self.awaits(entry) { (adapted.declaration.endsStack, adapted.declaration.schedule) = (true, nil) }
         if startsOnRequest { adapted.declaration = entry.declaration.onRequest }
         var manifold = try programs.manifold(for: adapted) { status in
             Logger.current.notice("\(entry.name) ended with status \(status)", metadata: ["event": "finished"])

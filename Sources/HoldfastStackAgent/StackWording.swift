@@ -23,6 +23,7 @@ struct StackWording: AgentWording {
     func label(of program: WorkerSummary) -> String {
         switch program.state {
         case .ready where program.failsProbe: "failing"
+        case .ready where program.isScheduled: "scheduled"
         case .ready: program.isJob ? "done" : "ready"
         case .started where program.isStandby: program.isActiveElsewhere ? "standby" : "waiting"
         case .starting, .started: program.isJob ? "running" : "starting"
@@ -107,6 +108,9 @@ struct StackWording: AgentWording {
     private func text(of event: EngineEvent, _ program: WorkerSummary) -> String? {
         let delay = event.retryIn.map { "\($0.wholeMilliseconds / 1_000).\($0.wholeMilliseconds / 100 % 10)s" }
         switch event.kind {
+        case .ready where program.isScheduled: return "is scheduled"
+        // The worker of a scheduled job logs each result and problem itself.
+        case .degraded where program.isScheduled, .recovered where program.isScheduled: return nil
         case .ready: return program.hasDoneJob ? "is done" : "is ready"
         case .failed: return "failed: \(event.error ?? "")" + (delay.map { " (next attempt in \($0))" } ?? "")
         case .bounced where program.stopReason == .bounceRequestedByWorker: return "stops: \(event.reason ?? "")"

@@ -185,6 +185,8 @@ final class GuardedProcess: Sendable {
     /// Otherwise nil.
     var lateReason: String? { self.state.current.isLate ? self.permits.endReason : nil }
 
+    var hasEnded: Bool { self.state.current.outcome != nil }
+
     /// Why the guard has killed processes of the program, if it has.
     var killCause: StopRules.Kill? { self.state.current.outcome?.kill }
 
@@ -264,7 +266,7 @@ final class GuardedProcess: Sendable {
     /// Sends a signal to the first process. Returns false if the program has ended.
     func send(signal: Int32) -> Bool {
         self.requests.send(GuardRequest.signal(signal))
-        return self.state.current.outcome == nil
+        return !self.hasEnded
     }
 
     /// Kills all processes of the program.

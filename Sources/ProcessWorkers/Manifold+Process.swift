@@ -78,6 +78,10 @@ extension Manifold {
         as manifold: Manifold,
         probe: @escaping @Sendable () async throws -> Void
     ) async throws -> StartedWorker {
+        if let job: ScheduledJob = program.scheduledJob {
+            let worker: ScheduledWorker = .init(program, job, stopTime: manifold.deadlines.graceful)
+            return Self.wrapper(ready: nil, provides: { (_: ScheduledWorker) in })(worker)
+        }
         let wrap = Self.wrapper(ready: { (_: ProcessWorker) in try await probe() }, provides: { _ in })
         return wrap(try await ProcessWorker(program, as: manifold))
     }

@@ -11,7 +11,7 @@ import Logging
 struct ProcessWorker: ReportingWorker, StandbyWorker, GuardedWorker {
     /// The guard process kills a program that has not stopped in time. The engine waits this much longer than the guard
     /// does, so that it receives the guard's report.
-    private static let killTime = Duration.seconds(2)
+    static let killTime = Duration.seconds(2)
 
     private var program: Program
     private let stopTime: Duration

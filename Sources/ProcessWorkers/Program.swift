@@ -84,6 +84,12 @@ public struct Program: Sendable {
     package var prepareStart: (@Sendable () async throws -> [String: String])?
     /// Waits for the program's `Permit`, such as a lease, and returns it. Nil if the program needs none.
     package var acquirePermit: (@Sendable (PermitRequest) async throws -> any ProgramPermit)?
+    /// If set, the program's worker runs it only when this job is due or requested.
+    package var scheduledJob: ScheduledJob?
+    /// How long one run of a scheduled job may take.
+    package var runTimeLimit: Duration?
+    /// Returns the name of a program that must become ready before a scheduled job can begin a run.
+    package var missingInput: (@Sendable () async -> String?)?
 
     /// Describes a program without starting it.
     public init(

@@ -16,8 +16,15 @@ package struct PermitRequest: Sendable {
 /// Lets a program that declares `lease:` in its file run only while it holds that lease. An agent provides this if it
 /// can connect to a cluster.
 package protocol ProgramLeases: Sendable {
+    /// Keeps the records of scheduled jobs where the leases are. Nil in a controller, which runs no such jobs.
+    var records: (any JobRecordStore)? { get }
+
     /// Returns a copy of `program` that runs only while it holds this lease.
     func program(_ program: Program, holding lease: String, on terms: ServiceLease) throws -> Program
+}
+
+extension ProgramLeases {
+    package var records: (any JobRecordStore)? { nil }
 }
 
 extension Input where Self == Resource<any ProgramLeases> {

@@ -111,6 +111,8 @@ public struct Manifold: Sendable {
     package var isDefinedBySettings = false
     /// Whether the worker and its probe only wait for work outside this process, which ends by its own rules.
     package var isExternal = false
+    /// Whether the worker runs a program on a schedule. It is ready between the runs too.
+    package var isScheduled: Bool = false
     /// How long a worker must have been ready before it is trusted.
     package var trialTime: Duration = .zero
     /// What a user can do if the worker is not ready in time.

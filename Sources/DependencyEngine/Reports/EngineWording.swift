@@ -63,6 +63,7 @@ package struct WorkerSummary: Sendable {
     /// Whether the manifold is installed, and is not `Manifold.isExternal`.
     package let runsInProcess: Bool
     package let isJob: Bool
+    package let isScheduled: Bool
     package let needsRequestForEachRun: Bool
     /// Whether the worker is a job that has done its work, even if it is stopping now.
     package var hasDoneJob: Bool
@@ -96,6 +97,7 @@ extension EngineMachine {
             hasInstance: node.hasInstance,
             runsInProcess: node.manifold?.isExternal == false,
             isJob: node.isJob,
+            isScheduled: node.manifold?.isScheduled == true,
             needsRequestForEachRun: node.needsRequestForEachRun,
             hasDoneJob: node.isJob && node.readySince != nil,
             isStandby: node.isStandby,

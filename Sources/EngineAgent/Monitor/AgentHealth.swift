@@ -66,7 +66,10 @@ extension EngineRunner {
         let named = rules.essential?.flatMap(self.names(matching:)).filter { !unrequested.contains($0) }
         let own = named ?? self.essentialByDefault(installed)
         let programs = rules.essentialPrograms.flatMap(self.names(matching:)).filter { !unrequested.contains($0) }
-        let counted = programs.isEmpty && rules.watchesAll ? installed.map(\.name) : programs
+        // A scheduled job that fails or is stopped must not take the servers of its host out of a load balancer.
+        let counted: [String] =
+            programs.isEmpty && rules.watchesAll
+            ? installed.map(\.name).filter { self.summary(of: $0)?.isScheduled != true } : programs
         // It is too early to trust these programs. One that restarts after each batch of work stays trusted.
         var justStarted = Set(
             installed.filter {
@@ -145,7 +148,8 @@ extension EngineRunner {
         let copies = self.interchangeableMembers(of: name)
         if let copy = copies.first(where: self.isSteady) ?? copies.first { return try self.health(of: copy) }
         guard let worker = self.summary(of: name) else { throw .unknownManifold(name) }
-        guard worker.state == .ready, !worker.failsProbe else {
+        let hasBadResult: Bool = worker.isScheduled && self.report(of: name)?.degraded != nil
+        guard worker.state == .ready, !worker.failsProbe, !hasBadResult else {
             let explanation = try self.why(name)
             return (false, self.text(of: explanation), self.states(in: explanation))
         }

@@ -2,6 +2,7 @@ package import CoreMetrics
 package import HoldfastUtilities
 import HoldfastWire
 package import Logging
+import ProcessWorkers
 
 /// The metrics of an agent's process, and the HTTP server that shows them. Create this only once.
 package struct AgentMetrics: Sendable {
@@ -45,7 +46,34 @@ package struct AgentMetrics: Sendable {
         let pages = MonitorPages(name: name, engine: agent.control.engine, metrics: self.registry) {
             await agent.status($0)
         }
+        if let plugins: ExternalWorkers = agent.control.plugins {
+            _ = self.registry.add { Self.families(of: plugins.scheduledJobs) }
+        }
         pages.recordEvents()
         try await Monitor(pages: pages, address: address, logger: logger).start()
+    }
+
+    private static func families(of jobs: [String: ScheduledJob]) -> [MetricFamily] {
+        guard !jobs.isEmpty else { return [] }
+        let rows: [(labels: [MetricLabel], times: ScheduledJob.Times)] = jobs.sorted { $0.key < $1.key }.map {
+            ([MetricLabel("manifold", $0), MetricLabel("record", $1.recordLabel)], $1.times)
+        }
+        func family(_ name: String, _ help: String, _ time: KeyPath<ScheduledJob.Times, UnixSeconds>) -> MetricFamily {
+            let samples: [MetricSample] = rows.map {
+                .init(labels: $0.labels, .integer(Int64($0.times[keyPath: time])))
+            }
+            return MetricFamily(
+                "holdfast_job_\(name)_timestamp_seconds",
+                .gauge,
+                unit: .seconds,
+                help: help,
+                samples: samples
+            )
+        }
+        return [
+            family("last_success", "The time of a scheduled job's last successful run, or 0.", \.success),
+            family("last_failure", "The time of a scheduled job's last run if it has not succeeded, or 0.", \.failure),
+            family("next_run", "The first scheduled time of a job that has not begun.", \.next),
+        ]
     }
 }

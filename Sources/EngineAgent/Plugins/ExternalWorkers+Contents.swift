@@ -17,6 +17,7 @@ extension ExternalWorkers {
     /// The plugins that run after a start or a reload, by the names of their files.
     struct Contents: Sendable {
         let source: PluginSource
+        let localRecords: LocalJobRecords
         /// The version of each plugin that was running before this reload.
         var previous: [String: Version] = [:]
         var versions: [String: Version] = [:]
@@ -62,7 +63,7 @@ extension ExternalWorkers {
             graph: (LinkedPlugin) throws -> Graph
         ) async throws {
             let hasCluster = own.names.contains(Resource<any ProgramLeases>.programLeases.name)
-            if let rules = self.source.rules { return try self.declare(rules, hasCluster: hasCluster) }
+            if let rules = self.source.rules { return try self.declare(rules, hasCluster: hasCluster, in: engine) }
             for (name, version) in self.versions {
                 guard let plugin = version.sharedObject else { continue }
                 do { self.versions[name]?.graph = try graph(plugin) } catch {
@@ -82,6 +83,9 @@ extension ExternalWorkers {
                 raftLeadership: self.source.raftLeadership
             )
             self.declare(programs) { entry, set in
+                guard entry.declaration.schedule == nil else {
+                    throw entry.error(.schedule, "works only in holdfast-agent: move the program into a stack")
+                }
                 guard entry.declaration.manual || entry.declaration.endsStack else {
                     return try set.manifold(for: entry)
                 }
@@ -101,7 +105,7 @@ extension ExternalWorkers {
             }
         }
 
-        private mutating func declare(_ rules: any FileSetRules, hasCluster: Bool) throws {
+        private mutating func declare(_ rules: any FileSetRules, hasCluster: Bool, in engine: Engine) throws {
             try self.requireAll()
             guard !self.programs.isEmpty else {
                 let file = self.source.path(of: self.source.file ?? ProgramFiles.stackName)
@@ -110,6 +114,14 @@ extension ExternalWorkers {
             }
             let set = ProgramSet(self.programs, hasCluster: hasCluster)
             try rules.check(set)
+            let previous: [ProgramEntry] = self.previous.values.flatMap(\.programs).filter { $0.scheduledJob != nil }
+            for (file, version) in self.versions {
+                for case (let index, var entry) in version.programs.enumerated() {
+                    let old: ScheduledJob? = previous.first { $0.name == entry.name }?.scheduledJob
+                    try entry.loadJob(in: set, after: old, local: self.localRecords, engine: engine)
+                    self.versions[file]?.programs[index] = entry
+                }
+            }
             self.declare(set, with: rules.manifold)
             try self.requireAll()
         }

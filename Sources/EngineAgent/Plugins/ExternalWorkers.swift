@@ -5,6 +5,7 @@ import HoldfastCommandLine
 import HoldfastUtilities
 import HoldfastWire
 import Logging
+import ProcessWorkers
 
 /// Loads the Swift code of plugins from `.so` files. Only `holdfastd` can do that, because it exports the symbols that
 /// plugins link against.
@@ -24,6 +25,7 @@ package struct ExternalWorkers: Sendable {
     /// Whether to reject program files that other users can change, even if the agent does not run as root.
     private let protectsDeclarations: Bool
     private let faults: FaultHistory?
+    private let localRecords: LocalJobRecords
     private let logger: Logger
     private let loader: (any SharedObjectLoader)?
     /// Nil until the first call of `commit`.
@@ -34,14 +36,18 @@ package struct ExternalWorkers: Sendable {
         protectsDeclarations: Bool,
         loader: (any SharedObjectLoader)?,
         faults: FaultHistory?,
+        stateDirectory: String? = nil,
         logger: Logger
     ) {
         holdfast_attribute_crashes(nil)
         (self.source, self.protectsDeclarations) = (source, protectsDeclarations)
         (self.loader, self.faults, self.logger) = (loader, faults, logger)
+        self.localRecords = LocalJobRecords(directory: stateDirectory)
     }
 
-    var current: Contents { self.installed.withLock { $0 } ?? Contents(source: self.source) }
+    var current: Contents {
+        self.installed.withLock { $0 } ?? Contents(source: self.source, localRecords: self.localRecords)
+    }
 
     /// The problem and the remedy for each plugin that was rejected at the start or the latest reload.
     package var rejections: [String] { self.current.refused.map(\.reason.asOneLine) }
@@ -60,6 +66,9 @@ package struct ExternalWorkers: Sendable {
     }
 
     package var programs: [ProgramEntry] { self.current.programs }
+
+    /// The programs with the key `schedule`, by name.
+    var scheduledJobs: [String: ScheduledJob] { self.programs.reduce(into: [:]) { $0[$1.name] = $1.scheduledJob } }
 
     /// The programs with the key `essential`, including rejected ones.
     package var essentialWorkers: [String] { self.current.essentialWorkers }
@@ -84,7 +93,7 @@ package struct ExternalWorkers: Sendable {
     ///
     /// Throws if the directory cannot be used at the start, or if the settings of a running plugin have become invalid.
     func read<Settings>(addingTo settings: inout LoadedSettings<Settings>) throws -> Contents {
-        var contents = Contents(source: self.source, previous: self.current.versions)
+        var contents = Contents(source: self.source, localRecords: self.localRecords, previous: self.current.versions)
         do { try self.readFiles(into: &contents) } catch {
             guard self.source.rules == nil, self.installed.withLock({ $0 != nil }) else { throw error }
             contents.versions = contents.previous

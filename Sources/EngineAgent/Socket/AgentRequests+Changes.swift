@@ -217,8 +217,7 @@ extension EngineRunner {
         return before.filter { $1.hasInstance && self.failedRemoval(of: $0) != nil }.keys.sorted() + changed.map(\.name)
     }
 
-    fileprivate func outcomes(of names: [String], mustStop: Bool, wording: any AgentWording) -> [String: ChangeOutcome]
-    {
+    func outcomes(of names: [String], mustStop: Bool, wording: any AgentWording) -> [String: ChangeOutcome] {
         names.reduce(into: [:]) { $0[$1] = self.outcome(of: $1, mustStop: mustStop, wording: wording) }
     }
 
@@ -242,6 +241,7 @@ extension EngineRunner {
         switch worker.state {
         case .ready where self.summary(of: name)?.failsProbe == true:
             return outcome(false, "is failing: \(worker.reason ?? "")")
+        case .ready where self.summary(of: name)?.isScheduled == true: return outcome(true, "is scheduled")
         case .ready:
             return self.isSteady(name)
                 ? outcome(true, self.summary(of: name)?.isJob == true ? "is done" : "is ready") : nil

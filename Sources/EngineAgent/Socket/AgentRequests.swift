@@ -72,6 +72,7 @@ struct AgentRequests: Sendable {
         case .reload: return try await self.reload(waits: waits, notify: notify).encoded
         case .change:
             let method = EngineMethod(rawValue: parameters["method"]?.string ?? "") ?? .report
+            if method == .resume { return try await self.start(names, waits: waits, notify: notify).encoded }
             return try await self.change(names, with: method, waits: waits, notify: notify).encoded
         case .logs:
             let cursor = parameters["after"]?.string.flatMap { Int($0) }
@@ -108,16 +109,22 @@ struct AgentRequests: Sendable {
             let report = try await self.report()
             let health = await self.reporter.agent.status(report)
             let status = AgentStatus(healthy: health.isHealthy, text: self.reporter.text(of: health))
-            return try wording.json(of: status, workers: report.manifolds.filter(self.reporter.agent.lists))
+            let workers: [ManifoldReport] = report.manifolds.filter(self.reporter.agent.lists)
+            return try await wording.json(of: status, workers: self.addingRecords(to: workers).reports)
         }
         let health = try await runner.health(of: name)
         let report = try await self.reports.run {
             try await runner.detailedReport(of: runner.workers(for: .bounce, names: [name]), within: .seconds(1))
         }
-        return try wording.json(
-            of: AgentStatus(healthy: health.isServing, text: health.text),
-            workers: report.manifolds
-        )
+        let (workers, failing): ([ManifoldReport], Set<String>) = await self.addingRecords(to: report.manifolds)
+        guard await runner.summary(of: name)?.isScheduled == true, let job: ManifoldReport = workers.first else {
+            return try wording.json(of: AgentStatus(healthy: health.isServing, text: health.text), workers: workers)
+        }
+        // The outcome is a success if the job is scheduled here, or if this host is a standby.
+        let outcome: ChangeOutcome? = await runner.outcomes(of: [name], mustStop: false, wording: wording)[name]
+        let isHealthy: Bool = failing.isEmpty && outcome?.succeeded == true
+        let text: String = job.reason.map { "\(name): \($0)" } ?? "\(name) is scheduled"
+        return try wording.json(of: AgentStatus(healthy: isHealthy, text: text), workers: workers)
     }
 
     /// Logs and applies a request. Returns false if it applies, but could not be saved.

@@ -11,6 +11,8 @@ enum ForeignKeys {
             ["cmd", "entrypoint", "exec", "run", "script", "shell", "args"],
             #"use "command", which includes the arguments"#
         ),
+        (["cron", "crontab", "cron_restart"], #"use "schedule" for a job that runs at certain times"#),
+        (["timezone", "timeZone", "tz"], "remove it, and set TZ for the agent"),
         (["env"], #"use "environment""#),
         (["env_file", "dotenv", "envfile"], #"use "env-file""#),
         (["cwd", "dir", "workdir", "working_dir", "working-dir"], #"use "directory""#),

@@ -1,3 +1,5 @@
+import HoldfastWire
+
 /// Finds the entries of a file that YAML accepts, but that would mean something else than their author thinks.
 enum LikelyMistakes {
     /// A problem, and the key of the program that has it.
@@ -13,6 +15,10 @@ enum LikelyMistakes {
     static func problem(withEntry name: String, _ value: YAMLValue) -> String? {
         guard value["command"] == nil else { return nil }
         let longForm = "For a program of this name, write '\(name): {command: ...}'"
+        // `schedule` is also a usual name of a program, whose command does not begin like five fields.
+        if name.lowercased() == "schedule", value.json?.string?.prefixMatch(of: /[0-9]+[ ,\/-]|[*@]/) == nil {
+            return nil
+        }
         // Only two keys have keys of their own. Any other mapping is a program that lacks its command.
         if let key = ProgramDeclaration.CodingKeys(rawValue: name.lowercased().replacing("_", with: "-")),
             value.members == nil || key == .environment || key == .priority

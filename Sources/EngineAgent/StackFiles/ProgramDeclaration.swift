@@ -13,6 +13,7 @@ package struct ProgramDeclaration: AgentSettings {
     var needs: [String] = []
     var after: [String] = []
     package var job = false
+    package var schedule: ScheduleSetting?
     package var manual = false
     package var endsStack = false
     package var essential = false
@@ -45,7 +46,7 @@ package struct ProgramDeclaration: AgentSettings {
 
     package enum CodingKeys: String, CodingKey, CaseIterable {
         case command, needs, after, job, essential, environment, directory, notify, probe, user, lease
-        case copies, manual, holder, value, priority, slots, grace, address, device, watchdog
+        case copies, manual, holder, value, priority, slots, grace, address, device, watchdog, schedule
         case allowNewPrivileges = "allow-new-privileges"
         case endsStack = "ends-stack"
         case envFiles = "env-file"
@@ -58,6 +59,12 @@ package struct ProgramDeclaration: AgentSettings {
         case logLinesPerSecond = "log-lines-per-second"
         case rawOutput = "raw-output"
         case leaseDuration = "lease-duration"
+    }
+
+    /// What a worker keeps besides its declaration. A reload restarts the worker if this is another object.
+    private enum RunningState: Equatable {
+        case variables(ProgramVariables?)
+        case job(ScheduledJob)
     }
 
     private static let mostCopies = 256
@@ -78,7 +85,8 @@ package struct ProgramDeclaration: AgentSettings {
         var copy = self
         (copy.essential, copy.manual, copy.copies) = (false, false, nil)
         // A reload compares the values of the variables instead; see `ProgramVariables`.
-        (copy.environment, copy.envFiles) = ([:], PathList())
+        // A scheduled job reads them for each run, so a changed file must not interrupt the current run.
+        if self.schedule == nil { (copy.environment, copy.envFiles) = ([:], PathList()) }
         copy.startTimeout = self.service.startTimeout
         copy.watchdog = self.watchdogLimit
         copy.needs.sort()
@@ -137,6 +145,7 @@ package struct ProgramDeclaration: AgentSettings {
             .command,
             "must be a line for the shell, or a list with the program and its arguments"
         )
+        if self.schedule != nil { try self.validateScheduledJob() }
         try Self.require(
             !self.notify || self.probe.isEmpty,
             .probe,
@@ -200,7 +209,7 @@ package struct ProgramDeclaration: AgentSettings {
         try Self.require(self.terms.value?.utf8.count ?? 0 <= 256, .value, "must have at most 256 bytes")
     }
 
-    private static func require(_ condition: Bool, _ key: CodingKeys, _ problem: @autoclosure () -> String) throws {
+    static func require(_ condition: Bool, _ key: CodingKeys, _ problem: @autoclosure () -> String) throws {
         if !condition { throw SettingsError(key: [key.rawValue], description: "\"\(key.rawValue)\" \(problem())") }
     }
 
@@ -244,6 +253,7 @@ package struct ProgramDeclaration: AgentSettings {
     }
 
     private var readiness: Readiness {
+        guard self.schedule == nil else { return .started }
         let limit = self.service.startTimeout
         if let limit, !self.probe.isEmpty { return .probed(every: self.probeInterval, within: limit) }
         return self.notify || self.job ? .signalled(within: limit) : .started
@@ -260,8 +270,10 @@ package struct ProgramDeclaration: AgentSettings {
         endStack: @escaping @Sendable (Int32) -> Void
     ) -> Manifold {
         let leases: [Resource<any ProgramLeases>] = self.lease != nil && hasCluster ? [.programLeases] : []
-        let (behaviour, variables) = (Setting(self.behaviour), Setting(entry.variables[entry.workerName]))
-        var manifold = Manifold.process(entry.workerName, needs: inputs, .all(of: leases), behaviour, variables) {
+        let job: ScheduledJob? = self.schedule == nil ? nil : entry.scheduledJob
+        let behaviour: Setting<Self> = .init(self.behaviour)
+        let state: Setting<RunningState> = .init(job.map { .job($0) } ?? .variables(entry.variables[entry.workerName]))
+        var manifold = Manifold.process(entry.workerName, needs: inputs, .all(of: leases), behaviour, state) {
             _,
             leases,
             _,
@@ -270,10 +282,14 @@ package struct ProgramDeclaration: AgentSettings {
             program.readEnvironment = { try entry.readVariables().values }
             program.prepareStart = { try await entry.prepareStart(among: programs) }
             if self.endsStack { program.onExit = endStack }
+            (program.scheduledJob, program.missingInput) = (job, entry.missingInput)
+            program.runTimeLimit = self.startTimeout
+            // `run NAME` runs a scheduled job once, without its record.
+            if job == nil, entry.scheduledJob != nil { program = program.scheduled(at: ScheduledJob.now) }
             if let address = self.address, let device = self.device { program.floatingAddress = (address, device) }
             guard let lease = self.lease else { return program }
             guard let cluster = leases.first else { throw ConfigurationError(Self.missingCluster) }
-            try entry.prepareStandby()
+            if job == nil { try entry.prepareStandby() }
             return try cluster.program(program, holding: lease, on: self.terms)
         } ready: { _, _, _, _ in
             try await self.runProbe(of: entry)
@@ -284,7 +300,8 @@ package struct ProgramDeclaration: AgentSettings {
         // There is no such status if the program cannot start or misses a time limit. For these cases, this restart
         // policy shuts the agent down after the first failure.
         .restart(self.endsStack ? RestartPolicy(budget: 1, exhausted: .endEngine(code: EXIT_FAILURE)) : .standard)
-        manifold.form = self.job ? .job : .worker
+        manifold.form = self.job && job == nil ? .job : .worker
+        if job != nil { (manifold.isScheduled, manifold.trialTime) = (true, .zero) }
         manifold.hasProbe = !self.probe.isEmpty
         if manifold.hasProbe { manifold.probeInterval = self.probeInterval }
         manifold.isRepeatable = !self.manual || !self.job || self.endsStack

@@ -1,5 +1,6 @@
 package import DependencyEngine
 import HoldfastWire
+import ProcessWorkers
 
 /// The declaration of a program, and where it is written.
 package struct ProgramEntry: Sendable {
@@ -22,6 +23,11 @@ package struct ProgramEntry: Sendable {
     var searchPath: String?
     /// Says that a file of variables cannot be read yet.
     var unreadableFile: String?
+
+    // `loadJob` sets these values.
+    var scheduledJob: ScheduledJob?
+    /// Returns the first program in `after` that is not ready.
+    var missingInput: (@Sendable () async -> String?)?
 
     /// The local ports that the programs probed before the latest reload, and how long each program may take to stop.
     var formerPorts: [(worker: String, port: Int, time: Duration)] = []
@@ -122,7 +128,7 @@ package enum ProgramFiles {
             if let problem = entry.declaration.priority.problemOnThisHost {
                 mistakes.append(entry.error(.priority, problem))
             }
-            return entry.warnings + mistakes.map(\.description)
+            return entry.warnings + (mistakes + entry.cronMistakes).map(\.description)
         }
     }
 
@@ -158,6 +164,7 @@ package enum ProgramFiles {
         } catch {
             throw ConfigurationError(message("\(error)", at: (error as? SettingsError)?.key ?? []))
         }
+        if entry.declaration.schedule != nil { entry.declaration.job = true }
         if !entry.declaration.directory.hasPrefix("/") {
             entry.declaration.directory = "\(directory)/\(entry.declaration.directory)"
         }

@@ -141,6 +141,12 @@ package struct ProgramSet {
                     "contains \(name), which is no lease, so \(entry.name) could run on two controllers at once: give it the key \"lease\""
                 )
             }
+            if self.programs[name]?.schedule != nil {
+                throw entry.error(
+                    key,
+                    "contains \(name), which has a schedule and is never ready: remove it from the list"
+                )
+            }
             if !program.manual, self.programs[name]?.manual == true {
                 throw entry.error(
                     key,
@@ -160,6 +166,26 @@ extension ProgramSet {
     private func holders(covering name: String) -> Set<String> { self.coveringHolders[name] ?? [] }
 
     private func lease(of name: String) -> String { self.programs[name]?.lease ?? "" }
+
+    /// Returns the lease beside which a scheduled job keeps its record: its own, or the one that covers it.
+    func lease(ofScheduledJob entry: ProgramEntry) throws(ConfigurationError) -> String? {
+        try self.check(entry)
+        let holders: [ProgramDeclaration] = self.holders(covering: entry.name).sorted().compactMap { self.programs[$0] }
+        let leases: [String] = ([entry.declaration] + holders).compactMap(\.lease)
+        guard leases.count <= 1 else {
+            throw entry.error(
+                .schedule,
+                "works under only one lease, but the job has \(leases.abbreviated()): remove its key \"lease\", or a name from \"needs\""
+            )
+        }
+        guard holders.allSatisfy({ $0.slots == 1 }) else {
+            throw entry.error(
+                .schedule,
+                "cannot be used under a lease with \"slots\": remove that program from \"needs\""
+            )
+        }
+        return leases.first
+    }
 
     /// Rejects a program that names the lease of another program, because both could never hold it at once.
     private func checkOwnLease(_ entry: ProgramEntry) throws(ConfigurationError) {

@@ -236,7 +236,7 @@ private final class EventParser {
         return .init(
             line: parser.problem_mark.line + 1,
             text:
-                "\(text)\(context): write YAML, indent with spaces, and put a command in quotes if it contains ': ', brackets or braces, or begins with a quote"
+                "\(text)\(context): write YAML, indent with spaces, and put a command in quotes if it contains ': ', brackets or braces, or begins with a quote. A schedule that begins with * or @ needs quotes too"
         )
     }
 }

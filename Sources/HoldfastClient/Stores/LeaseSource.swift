@@ -152,7 +152,7 @@ extension LeaseStatus {
 
 extension LeaseStore {
     /// Calls the store on another thread, and stops waiting for it after `limit` or after a cancellation.
-    fileprivate func call<Value: Sendable>(
+    func call<Value: Sendable>(
         within limit: Duration = LeaseClient.defaultTimeout,
         _ body: @escaping @Sendable (Self) async throws -> Value
     ) async throws -> Value {

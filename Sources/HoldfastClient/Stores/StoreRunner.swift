@@ -38,7 +38,7 @@ actor StoreRunner {
         onWait: @escaping @Sendable (WaitReason) -> Void
     ) throws(LeaseClientError) {
         var claim = try contender.claim(of: lease)
-        let prefix = "\(contender.holder)/\(Self.processID)/"
+        let prefix = "\(contender.holder)/\(contender.yieldsAfterRelease ? Self.processID : Self.randomText())/"
         let instance = prefix + Self.randomText()
         claim.instance = instance
         (self.store, self.claim, self.grace, self.onWait) = (store, claim, contender.terms.grace, onWait)

@@ -12,7 +12,7 @@ VERSIONS = {"Admin": 3}
 class APIConnection:
     """Connects to a port of this machine, and logs in with `configuration`, the contents of a client file."""
 
-    def __init__(self, port: int, configuration: dict[str, Any]) -> None:
+    def __init__(self, port: int, configuration: dict[str, Any], account: str = "admin") -> None:
         tls = ssl.create_default_context(cadata=configuration["ca-certificate"])
         connection = socket.create_connection(("127.0.0.1", port), timeout=120)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -25,7 +25,7 @@ class APIConnection:
         )
         while self.input.readline().strip():
             pass
-        self.call("Admin.Login", {"auth-tag": "user-admin", "credentials": configuration["token"]})
+        self.call("Admin.Login", {"auth-tag": f"user-{account}", "credentials": configuration["token"]})
 
     def call(self, method: str, parameters: dict[str, Any] | None = None) -> dict[str, Any]:
         """Calls a method such as `Lease.Claim`, and returns its response. Raises `ConnectionError` if the call fails."""

@@ -26,6 +26,9 @@ import Testing
         )
     }
 
+    @Test("a program may be called schedule", arguments: ["php artisan schedule:work", "[./scheduler]", "7z b"])
+    func programCalledSchedule(command: String) throws { #expect(try self.read("schedule: \(command)").count == 1) }
+
     @Test(
         "an error names the line and the remedy",
         arguments: [
@@ -38,6 +41,13 @@ import Testing
             ("b: {command: x, lease: l}\na: {command: x, lease: l, job: true}", "never run together"),
             ("a: {command: x, manual: true}\nb: {command: x, needs: a}", "both programs manual"),
             ("a:\n  depends_on: {b: {}}\n  command: x", #"use "needs""#), ("a:\n  restart: always", "job: true"),
+            ("a:\n  schedule: */5 * * * *\n  command: x", "needs quotes"),
+            ("a:\n  schedule: @daily\n  command: x", "needs quotes"),
+            ("a:\n  schedule: 0 3 * *\n  command: x", "5 fields"), ("a:\n  schedule: [0, 3]\n  command: x", "one line"),
+            ("a: {command: x}\nschedule: 0 3 * * *", "indent it"), ("a:\n  cron: x\n  command: x", #"use "schedule""#),
+            ("a: {command: x, schedule: '@daily'}\nb: {command: x, after: a}", "has a schedule"),
+            ("a:\n  slots: 2\n  lease: l\n  schedule: '@daily'\n  command: x", #"combined with "schedule""#),
+            ("a:\n  manual: true\n  schedule: '@daily'\n  command: x", #"combined with "schedule""#),
             ("a: x\nservices: {web: {command: x}}", "at the top of the file"),
             ("a:\n  holder: app/$USER\n  lease: l\n  command: x", "only the variable $HOSTNAME"),
             ("a:\n  value: $HOSTNAMES\n  lease: l\n  command: x", "only the variable $HOSTNAME"),
