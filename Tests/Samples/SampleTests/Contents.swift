@@ -70,6 +70,8 @@ struct Contents {
             case .changeRestoration(.close(let rival, let token)):
                 "close above token \(token) because of \(rival.map { "\($0.address),\($0.peerAddress)" })"
             case .changeRestoration(.predecessorEnded(let address)): "the predecessor at \(address) has ended"
+            case .replaceRecord(let key, let previous, let record):
+                "record \(self.text(key)) from \(previous ?? "none") to \(record.map { "\($0.value) of \($0.owner)" } ?? "none")"
             }
         let token = operation.token.map { ", if token \($0.rawValue)" } ?? ""
         self.add("  \(Self.text(operation.id)) until \(operation.notAfter.milliseconds): \(command)\(token)")
@@ -111,6 +113,13 @@ struct Contents {
         }
         self.add(state.accounts)
         for uuid in state.removedModels.uuids { self.add("removed model \(uuid)") }
+        for (key, record) in state.records.byKey.sorted(by: { $0.key < $1.key }) {
+            let name = self.text(key)
+            self.add("record \(name) of \(record.owner): \(record.value)")
+        }
+        if state.service.lastDate > 0 {
+            self.add("serving since \(state.service.since.milliseconds), last date \(state.service.lastDate)")
+        }
         if let restoration = state.restoration { self.add(restoration) }
     }
 

@@ -1,8 +1,10 @@
 import Foundation
 import HoldfastClient
 import HoldfastConsensus
+import HoldfastExternalPrograms
 import HoldfastLeases
 import HoldfastWire
+import ProcessWorkers
 import Testing
 
 @testable import EngineAgent
@@ -119,6 +121,18 @@ import Testing
             "account \(client.account)", "token \(client.token)", "model '\(client.model)'",
         ]
         try sample.expect(lines, equal: name)
+    }
+
+    @Test("the record of a scheduled job keeps its contents", arguments: Sample.releases.dropFirst(3))
+    func job(release: String) async throws {
+        let sample = try await Sample(release)
+        let stored = try #require(try LocalJobRecords(directory: sample.path(".")).readRecord("backup"))
+        let record = try #require(JobRecord(text: stored.text))
+        let runs = [("running", record.running), ("last", record.last)].map { name, run in
+            "\(name): \(run.map { "\($0.id) on \($0.host) at \($0.time), \($0.result ?? "no result")" } ?? "none")"
+        }
+        let line = "\(record.schedule) in \(record.zone) up to \(record.time), success at \(record.success ?? 0)"
+        try sample.expect([line] + runs, equal: "job")
     }
 
     @Test("an agent's record of faults keeps its contents", arguments: Sample.releases)
