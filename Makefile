@@ -54,7 +54,7 @@ test-release:
 	@Scripts/steps $(or $(ONLY),packages tools reference examples consumer optimized)
 
 faults:
-	@Scripts/steps $(or $(ONLY),holders kubernetes postgres signals spellings stack restarts disks pods)
+	@Scripts/steps $(or $(ONLY),holders kubernetes postgres schedules signals spellings stack restarts disks pods)
 
 bench:
 	@$(if $(filter-out $(BENCHMARKS),$(ONLY))$(word 2,$(ONLY)),$(error Choose one of these benchmarks: $(BENCHMARKS)))
