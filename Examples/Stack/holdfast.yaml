@@ -34,6 +34,12 @@ queue:
   env-file: .env
   after: [postgres, migration]
   copies: 2
+# The dump gets its final name only when it is complete.
+backup:
+  command: pg_dump --file backup.part && mv backup.part "backup-$(date --date "$HOLDFAST_SCHEDULED" +%a).sql"
+  env-file: .env
+  needs: [postgres]
+  schedule: "0 3 * * *"
 tests:
   command: curl -fsS --noproxy '*' 127.0.0.1:$PORT | grep shipped
   env-file: .env

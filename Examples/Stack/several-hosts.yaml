@@ -28,3 +28,9 @@ web:
   needs: [migration]
   probe: http://127.0.0.1:8000
   watchdog: 15s
+# This job runs each night on the host with the database, and a takeover does not repeat it.
+backup:
+  command: pg_dump --file backup.part && mv backup.part "backup-$(date --date "$HOLDFAST_SCHEDULED" +%a).sql"
+  environment: *database
+  needs: [postgres]
+  schedule: "0 3 * * *"

@@ -12,6 +12,8 @@ await 'grep "postgres failed.*status 137" log'
 started web/1 2; started web/2 2; started queue/1 1; started queue/2 1; started migration 1
 curl -X POST 127.0.0.1:8000
 await 'curl 127.0.0.1:8000 | grep "1 of 1"'
+agent start backup
+grep 'CREATE TABLE public.orders' backup-???.sql
 fails 1 engine signal migration HUP
 fails 1 engine signal web NOTHING
 pkill -x holdfast-agent

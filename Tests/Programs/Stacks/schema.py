@@ -21,7 +21,8 @@ assert check("a: {command: x, zzzzzzzz: 1}").stderr.split("such as ")[1].strip()
 meanings = re.findall(r"(?m)^\| `([a-z-]+)` \|[^|]*\| (.*) \|$", guide.split("## The keys")[1])
 assert [key for key, _ in meanings] == list(keys)
 for key, meaning in meanings: assert keys[key]["description"] == meaning, key
-for text in re.findall(r"(?s)```yaml\n(.*?)```", guide) + [file.read_text() for file in root.glob("Examples/Stack/*.yaml")]:
+examples = guide + (root / "docs/agents/schedules.md").read_text()
+for text in re.findall(r"(?s)```yaml\n(.*?)```", examples) + [file.read_text() for file in root.glob("Examples/Stack/*.yaml")]:
     assert check(text).returncode == 0
 for key, rule in keys.items():
     values = [[{}]] + [None] * (key != "lease")
