@@ -1,5 +1,7 @@
 package import DependencyEngine
+import FoundationEssentials
 import Glibc
+import HoldfastUtilities
 
 /// Whole seconds since 1970.
 package typealias UnixSeconds = Int
@@ -32,14 +34,14 @@ package struct LocalZone: Sendable {
                 )
             )
         }
-        let now: UnixSeconds = time(nil)
-        let seasons: [tm] = [now, now + 182 * 86_400].map(Self.localTime)
-        if seasons.allSatisfy({ $0.tm_gmtoff == 0 }) { return .success(.utc) }
+        let now: UnixSeconds = .init(currentUnixTime)
+        let months: [tm] = (0..<12).map { Self.localTime(now + $0 * 31 * 86_400) }
+        if months.allSatisfy({ $0.tm_gmtoff == 0 }) { return .success(.utc) }
         // A zone has no name if its file is a copy, or is mounted over that of UTC in a container.
-        let path: UnsafeMutablePointer<CChar>? = realpath(file, nil)
-        defer { free(path) }
-        let name: String? = path.map { String(cString: $0) }?.firstMatch(of: /zoneinfo\/(.*)/).map { String($0.1) }
-        let abbreviations: [String] = Set(seasons.map { String(cString: $0.tm_zone) }).sorted()
+        let path: String =
+            variable == nil ? (try? FileManager.default.destinationOfSymbolicLink(atPath: file)) ?? file : file
+        let name: String? = isFile ? path.firstMatch(of: /zoneinfo\/(.*)/).map { String($0.1) } : nil
+        let abbreviations: [String] = Set(months.map { String(cString: $0.tm_zone) }).sorted()
         let text: String = name.flatMap { $0.hasSuffix("UTC") ? nil : $0 } ?? abbreviations.joined(separator: "/")
         return .success(LocalZone(name: text.cut(to: 48)) { Self.localTime($0).tm_gmtoff })
     }()

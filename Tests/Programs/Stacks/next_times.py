@@ -92,6 +92,7 @@ def check_zones():
             assert " ".join(each[5:16] + each[19:] for each in ours) == times, f"'{schedule}' in {zone} after {now}: {ours}"
     names = {"": "UTC", "Etc/UTC": "UTC", ":Europe/Berlin": "Europe/Berlin", "/usr/share/zoneinfo/Asia/Tokyo": "Asia/Tokyo", "JST-9": "JST"}
     for zone, name in names.items(): assert f"({name})" in check(["@daily"], datetime.datetime.now(), zone).stdout, zone
+    for month in range(1, 13): assert "(CEST/CET)" in check(["@daily"], datetime.datetime(2027, month, 10), "CET-1CEST,M3.5.0,M10.5.0/3").stdout, month
     for zone in "Europe/Berlim", "Europe", "CEST":
         result = check(["@daily"], datetime.datetime.now(), zone)
         assert result.returncode == 78 and f"unknown time zone TZ={zone}" in result.stderr, result
