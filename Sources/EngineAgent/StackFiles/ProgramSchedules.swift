@@ -78,9 +78,14 @@ extension ProgramEntry {
         if let previous, previous.rule.schedule == schedule, previous.recordName == record {
             return self.scheduledJob = previous
         }
+        let latest: Locked<(any JobRecordStore)?> = .init(nil)
         self.scheduledJob = ScheduledJob(self.name, schedule: schedule, zone: zone, lease: lease, after: previous) {
             guard lease != nil else { return local }
-            guard let records: any JobRecordStore = await engine.currentValue(of: .programLeases)?.records else {
+            // During a shutdown, the engine returns no value, although its provider stops only after the job.
+            if let current: any JobRecordStore = await engine.currentValue(of: .programLeases)?.records {
+                latest.withLock { $0 = current }
+            }
+            guard let records: any JobRecordStore = latest.withLock({ $0 }) else {
                 throw ConfigurationError("the agent has no cluster or store")
             }
             return records

@@ -133,7 +133,14 @@ def check_own_lease():
 
     abroad = Host("abroad", stack, TZ="Asia/Tokyo")
     abroad.shows(1, "has the time zone UTC, but this host has Asia/Tokyo")
-    for host in *hosts, abroad: host.stop()
+    (root / "hold").touch()
+    other.expect("start job --no-wait", 0)
+    wait_for("the third run", lambda: len(runs()) == 3)
+    other.stop()
+    (root / "hold").unlink()
+    # This host changes no record, so the one that has stopped must have written the result.
+    abroad.expect("status job", 1, "was interrupted")
+    for host in dead, abroad: host.stop()
     print("a job with a lease runs on one host, and all hosts show its result")
 
 
