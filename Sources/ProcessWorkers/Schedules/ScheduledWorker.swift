@@ -13,6 +13,8 @@ struct ScheduledWorker: ReportingWorker, GuardedWorker {
     /// The time for recording a result during a stop.
     private static let recordTime: Duration = .seconds(5)
 
+    private static let unreadable: String = "cannot read its record"
+
     private let program: Program
     private let job: ScheduledJob
     private let stopTime: Duration
@@ -20,7 +22,7 @@ struct ScheduledWorker: ReportingWorker, GuardedWorker {
 
     init(_ program: Program, _ job: ScheduledJob, stopTime: Duration) {
         (self.program, self.job, self.stopTime) = (program, job, stopTime)
-        job.state.withLock { ($0.requests, $0.problem) = ([], nil) }
+        job.state.withLock { $0.requests = [] }
     }
 
     @concurrent func report() async -> [String: String] {
@@ -33,7 +35,10 @@ struct ScheduledWorker: ReportingWorker, GuardedWorker {
             let (wakeUps, start): (Int, UnixSeconds) = (self.job.wakeUps.watched.current, ScheduledJob.now)
             var retry: Duration?
             do {
-                switch try await context.untilDraining({ try await self.read() })?.step {
+                let step: JobRule.Step? = try await context.untilDraining { try await self.read().step }
+                // The wait for the lease can be long, and the problem of the last attempt may be over.
+                if self.job.state.withLock({ $0.problem })?.hasPrefix(Self.unreadable) == true { self.setProblem(nil) }
+                switch step {
                 case .write, .run: try await self.takeTurn(context)
                 case .report:
                     try await self.followRule(context, hasLease: self.program.acquirePermit == nil)
@@ -60,6 +65,7 @@ struct ScheduledWorker: ReportingWorker, GuardedWorker {
                 }
             }
         }
+        self.setProblem(nil)
         for request in self.job.state.withLock({ $0.requests.take() }) ?? [] {
             request.complete(.success("was stopped before its run"))
         }
@@ -81,7 +87,7 @@ struct ScheduledWorker: ReportingWorker, GuardedWorker {
     private func read() async throws -> (step: JobRule.Step, version: String?) {
         let stored: VersionedText?
         do { stored = try await self.job.store().readRecord(self.job.recordName) } catch {
-            throw ProgramError(description: "cannot read its record: \(error.readableText)")
+            throw ProgramError(description: "\(Self.unreadable): \(error.readableText)")
         }
         return (self.step(after: stored?.text), stored?.version)
     }
@@ -133,7 +139,7 @@ struct ScheduledWorker: ReportingWorker, GuardedWorker {
                 switch try await self.read() {
                 case (.wait, _), (.blocked, _): return
                 case (.report(let record), let version): try await self.write(record, replacing: version)
-                case _ where !hasLease: return
+                case _ where !hasLease || context.stop.isDraining: return
                 case _ where mustEnd: throw ProgramError(description: "its lease has ended")
                 case (.run(let run), _):
                     await self.execute(run, context)
