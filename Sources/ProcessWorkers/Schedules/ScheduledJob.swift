@@ -41,7 +41,7 @@ package final class ScheduledJob: Equatable, Sendable {
     let state: Locked<State>
     let store: @Sendable () async throws -> any JobRecordStore
     /// Changes whenever the worker must read the record again.
-    let wakeUps: (watched: Watched<Int>, setter: Watched<Int>.Setter) = Watched.make(0)
+    let wakeUps: (watched: Watched<Int>, setter: Watched<Int>.Setter)
 
     /// - Parameters:
     ///   - lease: the job's own lease, or the one that covers it.
@@ -59,6 +59,7 @@ package final class ScheduledJob: Equatable, Sendable {
         self.recordName = Self.recordName(of: name, lease: lease)
         self.recordLabel = lease == nil ? "\(name)@\(host)" : self.recordName
         (self.state, self.store) = (previous?.state ?? Locked(State()), store)
+        self.wakeUps = previous?.wakeUps ?? Watched.make(0)
     }
 
     package static func == (left: ScheduledJob, right: ScheduledJob) -> Bool { left === right }
