@@ -56,11 +56,11 @@ package struct AgentMetrics: Sendable {
     private static func families(of jobs: [String: ScheduledJob]) -> [MetricFamily] {
         guard !jobs.isEmpty else { return [] }
         let rows: [(labels: [MetricLabel], times: ScheduledJob.Times)] = jobs.sorted { $0.key < $1.key }.map {
-            ([MetricLabel("manifold", $0), MetricLabel("record", $1.recordLabel)], $1.times)
+            ([MetricLabel("manifold", $0), MetricLabel("record", $1.recordLabel)], $1.times())
         }
-        func family(_ name: String, _ help: String, _ time: KeyPath<ScheduledJob.Times, UnixSeconds>) -> MetricFamily {
-            let samples: [MetricSample] = rows.map {
-                .init(labels: $0.labels, .integer(Int64($0.times[keyPath: time])))
+        func family(_ name: String, _ help: String, _ time: KeyPath<ScheduledJob.Times, UnixSeconds?>) -> MetricFamily {
+            let samples: [MetricSample] = rows.compactMap { row in
+                row.times[keyPath: time].map { MetricSample(labels: row.labels, .integer(Int64($0))) }
             }
             return MetricFamily(
                 "holdfast_job_\(name)_timestamp_seconds",

@@ -19,6 +19,8 @@ package final class ScheduledJob: Equatable, Sendable {
         var problem: String?
         /// The latest result in the log.
         var logged: JobRecord.Run?
+        /// Whether a read for the metrics is in progress.
+        var isReading: Bool = false
     }
 
     /// What `status` shows.
@@ -29,9 +31,9 @@ package final class ScheduledJob: Equatable, Sendable {
 
     /// The values of the metrics. The time of a failure is later than that of the last success, or else 0.
     package struct Times: Sendable {
-        package let success: UnixSeconds
-        package let failure: UnixSeconds
-        package let next: UnixSeconds
+        package let success: UnixSeconds?
+        package let failure: UnixSeconds?
+        package let next: UnixSeconds?
     }
 
     package let rule: JobRule
@@ -132,13 +134,28 @@ package final class ScheduledJob: Equatable, Sendable {
         return status
     }
 
-    package var times: Times {
-        let memory: JobMemory = self.state.withLock { $0.memory }
+    /// Returns the values that this agent knows. If they may be old because no worker runs, also begins to read the record.
+    package func times() -> Times {
+        let (memory, now): (JobMemory, UnixSeconds) = (self.state.withLock { $0.memory }, Self.now)
+        let next: UnixSeconds = self.rule.nextTime(memory, now: now) ?? 0
+        if memory.stored == .unknown || next <= now || memory.record?.running != nil,
+            self.state.withLock({ $0.requests == nil && !exchange(&$0.isReading, with: true) })
+        {
+            Task(executorPreference: Engine.threads) {
+                _ = await self.currentStatus()
+                self.state.withLock { $0.isReading = false }
+            }
+        }
         let success: UnixSeconds = memory.record?.success ?? 0
         let failure: UnixSeconds? = memory.record?.last.flatMap {
             $0.result == JobRecord.Run.succeeded ? nil : max($0.time, success + 1)
         }
-        return Times(success: success, failure: failure ?? 0, next: self.rule.nextTime(memory, now: Self.now) ?? 0)
+        // Without the record, a time in the future is a guess that could hide an overdue job.
+        return Times(
+            success: success,
+            failure: failure ?? 0,
+            next: memory.stored == .unknown && next > now ? nil : next
+        )
     }
 }
 

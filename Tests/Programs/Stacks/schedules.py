@@ -176,6 +176,7 @@ def check_covering_lease():
     second.expect("start job", 3)
     set_clock(1, 4)
     first.shows(0, "03:00 succeeded")
+    wait_for("the metrics of the standby", lambda: second.metrics().get("last_success") == MIDNIGHT + DAY + 3 * 3600)
     second.shows(0, "job +waiting.*03:00 succeeded")
     first.stop()
     second.shows(0, "job +scheduled.*03:00 succeeded")
