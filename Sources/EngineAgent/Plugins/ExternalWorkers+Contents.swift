@@ -83,9 +83,7 @@ extension ExternalWorkers {
                 raftLeadership: self.source.raftLeadership
             )
             self.declare(programs) { entry, set in
-                guard entry.declaration.schedule == nil else {
-                    throw entry.error(.schedule, "works only in holdfast-agent: move the program into a stack")
-                }
+                try entry.refuseScheduleInPlugin()
                 guard entry.declaration.manual || entry.declaration.endsStack else {
                     return try set.manifold(for: entry)
                 }

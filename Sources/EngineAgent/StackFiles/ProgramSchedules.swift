@@ -50,6 +50,12 @@ extension ProgramEntry {
         return mistakes
     }
 
+    /// A worker in Swift could cover a plugin with its own lease, beside which the agent cannot keep a record.
+    func refuseScheduleInPlugin() throws(ConfigurationError) {
+        guard self.declaration.schedule != nil else { return }
+        throw self.error(.schedule, "works only in holdfast-agent: move the program into a stack")
+    }
+
     /// Sets `scheduledJob` and `missingInput`.
     ///
     /// - Parameter previous: the job of this name before a reload. It stays if its schedule and its lease do.

@@ -3,8 +3,8 @@ extension LeaseState {
     /// `Restoration`.
     ///
     /// Leases keep their holders and their remaining time, but get new fencing tokens, because the old cluster may have
-    /// issued larger tokens after the backup. Pins, records and accounts are kept. Sessions, candidates, the accounts' previous
-    /// secret tokens and the outcomes of operations are dropped.
+    /// issued larger tokens after the backup. Pins, records and accounts are kept. Sessions, candidates, the accounts'
+    /// previous secret tokens and the outcomes of operations are dropped.
     ///
     /// - Parameters:
     ///   - backupDate: when the backup was made, in microseconds since 1970.

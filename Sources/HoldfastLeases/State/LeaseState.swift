@@ -2,9 +2,9 @@ import HeapModule
 package import HoldfastConsensus
 package import HoldfastUtilities
 
-/// All held leases, all pins, the accounts, the records, and the results of recent operations. Every controller has a copy of this
-/// state. Two controllers that have applied the same log entries have the same state, except for the properties that
-/// snapshots omit.
+/// All held leases, all pins, the accounts, the records, and the results of recent operations. Every controller has a
+/// copy of this state. Two controllers that have applied the same log entries have the same state, except for the
+/// properties that snapshots omit.
 ///
 /// The state changes only when a log entry is applied. It never reads a clock. Copying the state is cheap, and the copy
 /// can be read on another thread.

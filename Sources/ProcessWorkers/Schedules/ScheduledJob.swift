@@ -134,7 +134,7 @@ package final class ScheduledJob: Equatable, Sendable {
         return status
     }
 
-    /// Returns the values that this agent knows. If they may be old because no worker runs, also begins to read the record.
+    /// Returns the latest values. If they may be old because no worker runs, also begins to read the record.
     package func times() -> Times {
         let (memory, now): (JobMemory, UnixSeconds) = (self.state.withLock { $0.memory }, Self.now)
         let next: UnixSeconds = self.rule.nextTime(memory, now: now) ?? 0
