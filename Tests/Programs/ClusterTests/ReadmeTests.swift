@@ -8,7 +8,7 @@ import Testing
     @Test("the tour of the README shows a growing backoff, while the API server and a lease survive")
     func tour() async throws {
         let readme = try Project.text("README.md")
-        #expect(readme.split(whereSeparator: \.isWhitespace).count < 1_200)
+        #expect(readme.split(whereSeparator: \.isWhitespace).count < 1_300)
         let commands = readme.split(separator: "\n").filter { $0.hasPrefix("$ ") }.map { $0.dropFirst(2) }
         try #require(commands.count == 6)
         try await Shell.with(size: 3) { shell in

@@ -2,6 +2,8 @@ import DependencyEngine
 import EngineAgent
 import Foundation
 
+let person: Resource<String> = .init("name")
+
 struct Greeter: Worker {
     let name: String
 
@@ -11,12 +13,18 @@ struct Greeter: Worker {
     }
 }
 
+enum Greeting: EnginePlugin {
+    static func graph(_: Setting<NoSettings>) -> Graph {
+        Manifold("greeter", needs: person) { name in Greeter(name: name) }
+    }
+}
+
 @main struct Hello: Agent {
     struct Settings: AgentSettings { var file = "name.txt" }
 
+    static let plugins: [LinkedPlugin] = [LinkedPlugin("Greeting", Greeting.self)]
+
     static func graph(_ settings: Setting<Settings>) -> Graph {
-        let name = Resource<String>("name")
-        Manifold("greeter", needs: name) { name in Greeter(name: name) }
-        Manifold.computed(name, needs: settings.file) { file in try String(contentsOfFile: file, encoding: .utf8) }
+        Manifold.computed(person, needs: settings.file) { file in try String(contentsOfFile: file, encoding: .utf8) }
     }
 }
