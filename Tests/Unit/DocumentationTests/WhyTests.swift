@@ -32,8 +32,8 @@ import Testing
         }
     }
 
-    @Test("the engine creates the explanation that the tutorial shows")
-    func tutorial() async throws {
+    @Test("the engine creates the explanation that the one-page guide shows")
+    func missingQuotes() async throws {
         let settings = Resource<Void>("settings")
         let quotes = Resource<Void>("quotes")
         let manifolds = [
