@@ -7,7 +7,7 @@ import Testing
         var description: String { "settings.txt: no such file" }
     }
 
-    @Test("the engine creates the explanation that the article shows")
+    @Test("an explanation shows the path from the root cause to the manifold")
     func tree() async throws {
         let settings = Resource<Void>("settings")
         let quotes = Resource<Void>("quotes")
@@ -56,7 +56,7 @@ import Testing
         }
     }
 
-    @Test("ready throws the error that the article shows if an input is parked")
+    @Test("ready throws an error with the cause if an input is parked")
     func notReady() async throws {
         try await withEngine(application) { engine in
             try await engine.park("database")
