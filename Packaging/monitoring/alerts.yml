@@ -1,26 +1,34 @@
-# Alerts for Prometheus. Use one job for each cluster, with a name that begins with "holdfast".
-# Jobs with the word "agent" or "agents", such as holdfast-agent, are not clusters.
+# Alerts for Prometheus. Use one job for each cluster, with only its controllers as targets.
 # /usr/share/doc/holdfast/docs/cluster/monitoring.md says what to do for each alert.
 groups:
   - name: holdfast
     rules:
+      # A job is a cluster if one of its targets has recently reported holdfast_build_info, which agents do not report.
+      # While all its targets are down, it stays a cluster, so that the alerts last as long as the outage. Prometheus
+      # itself may be down for up to a day of that time.
+      - record: job:holdfast:cluster
+        expr: >-
+          group by (job) (
+            last_over_time(holdfast_build_info[1h])
+            or (last_over_time(job:holdfast:cluster[1d]) and on (job) max by (job) (up) == 0)
+          )
       - alert: HoldfastControllerDown
-        expr: up{job=~"holdfast.*",job!~".*[-_]agents?([-_].*)?"} == 0
+        expr: up == 0 and on (job) job:holdfast:cluster
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "The controller does not answer."}
       - alert: HoldfastNoLeader
-        expr: count by (job) (up{job=~"holdfast.*",job!~".*[-_]agents?([-_].*)?"}) unless max by (job) (holdfast_raft_serving) == 1
+        expr: count by (job) (up and on (job) job:holdfast:cluster) unless max by (job) (holdfast_raft_serving) == 1
         for: 30s
         labels: {severity: critical}
         annotations: {summary: "The cluster has no leader, so holders lose their leases."}
       - alert: HoldfastControllerIsolated
-        expr: up{job=~"holdfast.*",job!~".*[-_]agents?([-_].*)?"} == 1 unless holdfast_raft_has_leader == 1
+        expr: up == 1 and on (job, instance) holdfast_build_info unless holdfast_raft_has_leader == 1
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "The controller runs, but has no leader."}
       - alert: HoldfastControllerRestarts
-        expr: changes(process_start_time_seconds{job=~"holdfast.*",job!~".*[-_]agents?([-_].*)?"}[15m]) > 3
+        expr: changes(process_start_time_seconds[15m]) > 3 and on (job, instance) last_over_time(holdfast_build_info[15m])
         labels: {severity: warning}
         annotations: {summary: "The controller restarts repeatedly."}
       - alert: HoldfastFrequentElections
@@ -92,7 +100,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "A certificate expires within 30 days."}
       - alert: HoldfastManyOpenFiles
-        expr: process_open_fds{job=~"holdfast.*",job!~".*[-_]agents?([-_].*)?"} / process_max_fds > 0.8
+        expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) holdfast_build_info
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "80 % of the allowed files are open."}
