@@ -57,7 +57,7 @@ groups:
       - alert: HoldfastCriticalOperationsRejected
         expr: increase(holdfast_shed_total{class="critical",reason!="abandoned"}[5m]) > 0
         labels: {severity: critical}
-        annotations: {summary: "Revokes or changes of accounts are rejected."}
+        annotations: {summary: "Releases, revocations or changes of accounts are rejected."}
       - alert: HoldfastLateExtensions
         expr: histogram_quantile(0.01, sum by (job, le) (rate(holdfast_lease_slack_seconds_bucket[5m]))) < 2.5
         for: 5m
