@@ -45,7 +45,7 @@ public func withEngine<Result>(
             unexpected.withLock { $0 = .fatal(manifold: name, UnexpectedFailure(problem: problem)) }
             // Print the problem too, because `body` may wait for something other than the engine, and would then never
             // receive the error.
-            print("ending the engine, because \(name) has failed unexpectedly: \(problem)")
+            print("shutting down the engine, because \(name) has failed unexpectedly: \(problem)")
             run.cancel()
             _ = await end(run, clock, realTime: .zero)
             return

@@ -114,7 +114,7 @@ package struct Candidacy: Sendable {
         let result = FirstResult<String?>()
         self.checks.async { result.complete(.success(check.problem())) }
         let timer = ClientLoop.deadlines.schedule(after: Self.longestCheck) {
-            result.complete(.success("the check of its files and its network link does not end"))
+            result.complete(.success("the check of its files and its network link does not finish"))
         }
         defer { ClientLoop.deadlines.cancel(timer) }
         return try await result.valueUnlessCancelled()

@@ -94,7 +94,7 @@ public struct Contender: Sendable, Hashable {
         switch self {
         case .held(let holder, _): "held by \(holder)"
         case .pinned(let holder):
-            "pinned to \(holder), whose time has passed; an operator can end that with 'holdfast lease unpin'"
+            "pinned to \(holder), whose time has passed; an operator can remove the pin with 'holdfast lease unpin'"
         case .unavailable(let problem): problem
         case .missingRecord(let wait):
             "its record is new, was edited, or is from before a restart of the store, so the work begins in \(wait.components.seconds) s, when any earlier holder has stopped"

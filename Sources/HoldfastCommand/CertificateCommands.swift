@@ -96,7 +96,7 @@ struct ShowCertificates: ClusterCommand {
 struct ReplaceKey: ClusterCommand {
     static let configuration = CommandConfiguration(
         commandName: "replace-key",
-        abstract: "Give a controller a new key and certificate, without ending connections.",
+        abstract: "Give a controller a new key and certificate, without closing connections.",
         discussion:
             "The old certificate stays valid until it expires. If its key was stolen, use rotate-authority instead."
     )

@@ -80,7 +80,7 @@ struct LeaseOptions: ParsableArguments {
         case .unknown:
             let holder = result.holder.map { "--holder \($0) " } ?? ""
             text =
-                "outcome unknown; repeat the command with \(holder)--operation-id \(result.operation) to find out, within 10 s after the first attempt has ended"
+                "outcome unknown; repeat the command with \(holder)--operation-id \(result.operation) to find out, within 10 s after the first attempt has finished"
             status = ExitStatus.unknown
         case .never:
             text =
@@ -158,7 +158,7 @@ struct RetryOptions: ParsableArguments {
     @Option(
         name: .customLong("operation-id"),
         help:
-            "The id of an operation whose outcome is unknown. Use it within 10 s after the first attempt has ended. After that, the operation could be applied twice."
+            "The id of an operation whose outcome is unknown. Use it within 10 s after the first attempt has finished. After that, the operation could be applied twice."
     )
     var text: String?
 
@@ -352,7 +352,7 @@ struct Revoke: ClusterCommand {
             let instance = status.instance ?? ""
             let options = "--instance \(instance)" + (PrivateInstance.permitsRelease(instance) ? "" : " --force")
             Terminal.printError(
-                "\(status.lease): its holder has an instance. Stop that program, or add \(options) if it has ended"
+                "\(status.lease): its holder has an instance. Stop that program, or add \(options) if it has exited"
             )
             return nil
         }

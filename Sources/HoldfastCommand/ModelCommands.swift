@@ -90,7 +90,7 @@ struct GrantModel: ClusterCommand {
 struct RevokeModel: ClusterCommand {
     static let configuration = CommandConfiguration(
         commandName: "revoke",
-        abstract: "End the access of an account to a model."
+        abstract: "Revoke the access of an account to a model."
     )
 
     @OptionGroup var options: ModelOptions

@@ -6,10 +6,10 @@ import HoldfastWire
 struct OpenCommand: ClusterCommand {
     static let configuration = CommandConfiguration(
         commandName: "open",
-        abstract: "Let a closed cluster grant leases, and end the cluster that it replaces.",
+        abstract: "Let a closed cluster grant leases, and shut down the cluster that it replaces.",
         discussion: """
             A restored cluster does not know the leases that were granted after its backup, so it is closed. This command first \
-            calls the old controllers that the backup names. If the cluster has their secret, it ends them for good when they \
+            calls the old controllers that the backup names. If the cluster has their secret, it shuts them down for good when they \
             return. They keep their data.
 
             If two clusters meet while the older one is serving, one of them closes instead, and this command opens it again. \

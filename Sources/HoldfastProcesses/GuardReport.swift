@@ -42,17 +42,17 @@ package enum GuardReport: Sendable {
         case (.protected(let process), nil):
             "cannot send signals to \(process), which runs as another user: run Holdfast as root or as that user"
         case (.protected(let process), _):
-            "cannot send signals to \(process), which runs as another user. The lease is extended until this process ends, "
+            "cannot send signals to \(process), which runs as another user. The lease is extended until this process exits, "
                 + "but the process continues if the lease is lost. Run Holdfast as root or as that user to avoid this"
         case (.denied(let process), _):
             "killed \(process), which has run for ten seconds without its set-ID privileges: grant them with allow-new-privileges"
         case (.survivor(let process), nil): "\(process) cannot be killed"
         case (.survivor(let process), .held):
-            "\(process) cannot be killed, so the lease is not released: end this process or power off the host, "
+            "\(process) cannot be killed, so the lease is not released: stop this process or power off the host, "
                 + "and only then run 'holdfast lease revoke'"
         case (.survivor(let process), _):
             "\(process) cannot be killed, and its lease was revoked or lost, so another host may run the service too: "
-                + "end this process or power off this host"
+                + "stop this process or power off this host"
         default: nil
         }
     }

@@ -30,7 +30,7 @@ private func interpreterProblem(ofFile path: String) -> String? {
     guard let interpreter = words.first, interpreter.hasPrefix("/") else { return nil }
     // Some interpreters, such as perl, accept a carriage return after their options. A name never works with one.
     let name = interpreter.hasSuffix("/env") && words.count == 2 ? words[1] : interpreter
-    if name.hasSuffix("\r") { return "has Windows line ends (CRLF): save it with line feeds (LF)" }
+    if name.hasSuffix("\r") { return "has Windows line endings (CRLF): save it with line feeds (LF)" }
     guard isMissing(path: interpreter) else { return nil }
     return "needs the interpreter \(interpreter), which does not exist: install it, or correct the script's first line"
 }

@@ -91,7 +91,7 @@ struct RunningStack: Supervised {
     }
 
     func plannedEnd(after error: EngineError?) -> String? {
-        self.stack.statusOfEndingProgram.map { "the stack has ended with status \($0)" }
+        self.stack.statusOfEndingProgram.map { "the stack has stopped with status \($0)" }
     }
 
     func exitStatus(after error: EngineError?) -> Int32 {

@@ -81,7 +81,7 @@ struct Stack: FileSetRules {
         if self.awaits(entry) { (adapted.declaration.endsStack, adapted.declaration.schedule) = (true, nil) }
         if startsOnRequest { adapted.declaration = entry.declaration.onRequest }
         var manifold = try programs.manifold(for: adapted) { status in
-            Logger.current.notice("\(entry.name) ended with status \(status)", metadata: ["event": "finished"])
+            Logger.current.notice("\(entry.name) exited with status \(status)", metadata: ["event": "finished"])
             self.endStatus.withLock { $0 = $0 ?? status }
             self.engine.shutdown()
         }

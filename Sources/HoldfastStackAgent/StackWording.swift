@@ -62,7 +62,7 @@ struct StackWording: AgentWording {
         let (program, cause) = (error.manifolds.first ?? "", error.underlyingError?.readableText ?? "")
         return switch error.code {
         case .fatal: "\(program) failed: \(cause)"
-        case .budgetSpent: "\(program) failed, so the stack has ended: \(cause)"
+        case .budgetSpent: "\(program) failed, so the stack has stopped: \(cause)"
         case .failedStops:
             error.stopProblems.map { "\($0) did not stop cleanly: \($1)" }.sorted().joined(separator: "\n")
         case .ended: "the stack is stopping"

@@ -285,7 +285,7 @@ final class GuardedProcess: Sendable {
         return ProgramError(
             status: status,
             description:
-                "\(self.executable) ended with status \(status)\(signal)\(self.backgroundHint.map { " and \($0)" } ?? output)"
+                "\(self.executable) exited with status \(status)\(signal)\(self.backgroundHint.map { " and \($0)" } ?? output)"
                 + (advice.map { "; \($0)" } ?? ""),
             isEndOfBatch: status == 0 && self.state.current.outcome?.runTime ?? .zero >= .seconds(1)
         )

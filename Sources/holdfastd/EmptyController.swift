@@ -133,7 +133,7 @@ struct EmptyController: Sendable {
         case .found:
             guard let order, !order.cancellation.isCancelled else {
                 order?.outcome.complete(.failure(CancellationError()))
-                return "'holdfastd create' has ended before the founding"
+                return "'holdfastd create' has exited before the founding"
             }
             self.state.withLock { $0 = .enrolling }
             do {

@@ -78,7 +78,7 @@ extension Opening {
         }
         guard self.force != true else { return nil }
         let remedy =
-            "stop either it or this cluster. To override it instead, which ends an older cluster for good, add --force"
+            "stop either it or this cluster. To override it instead, which shuts down an older cluster for good, add --force"
         if let serving = addresses(.hasLeader) {
             return "the other cluster still has a leader (asked \(serving)): \(remedy)"
         }
@@ -90,18 +90,18 @@ extension Opening {
         }
         if let unknown = addresses(.isUnknown) {
             return "a controller of another authority or an older release runs at \(unknown), and this cluster cannot "
-                + "end it: stop it for good. If it does not belong to the old cluster, add --force"
+                + "shut it down: stop it for good. If it does not belong to the old cluster, add --force"
         }
         guard self.confirmed != true else { return nil }
         let advice = "Holders that can reach only the old controllers may keep their leases. To continue, add --yes"
         guard members.first?.isEmpty == false else {
             return
-                "the backup names no controllers. If this cluster has the old one's secret, it will end for good the "
+                "the backup names no controllers. If this cluster has the old one's secret, it will shut down for good the "
                 + "old controllers that dial one of its addresses. Keep all others from starting. \(advice)"
         }
         return addresses(.isSilent).map {
-            "no controller answers at \($0). If older controllers with this cluster's secret start there, it will end "
-                + "them for good. Keep all others from starting. \(advice)"
+            "no controller answers at \($0). If older controllers with this cluster's secret start there, it will shut "
+                + "them down for good. Keep all others from starting. \(advice)"
         }
     }
 }

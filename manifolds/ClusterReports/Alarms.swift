@@ -323,7 +323,7 @@ extension Alarm {
             case .ready:
                 // The worker has failed repeatedly, but was running again when the report was made. The report can be
                 // seconds old, so the text does not say that the worker runs now.
-                ("has failed several times", "This alarm ends when it has worked for a minute or two.")
+                ("has failed several times", "This alarm clears when it has worked for a minute or two.")
             default: ("fails", "Remove the cause of its error. It restarts by itself.")
             }
         self.init(

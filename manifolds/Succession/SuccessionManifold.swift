@@ -110,7 +110,7 @@ struct SuccessionWorker: Worker {
             standing: own
         )
         guard await self.identity.callPredecessor(at: address, as: caller).state == .hasEnded else { return }
-        logger.notice("has ended the old controller at \(member.address)")
+        logger.notice("has shut down the old controller at \(member.address)")
         self.meetings.propose(.predecessorEnded(peerAddress: member.peerAddress))
     }
 }

@@ -112,7 +112,7 @@ static void report_crash(int number, siginfo_t *info, void *context) {
     pthread_sigmask(SIG_UNBLOCK, &signals, NULL);
     signal(SIGALRM, getpid() == 1 ? exit_after_signal : SIG_DFL);
     alarm(1);
-    write_error("ended by SIG");
+    write_error("killed by SIG");
     write_error(sigabbrev_np(number));
     write_error(", backtrace:\n");
     write_backtrace(0);

@@ -140,7 +140,7 @@ extension EngineRunner {
                 ($0.error, $0.activityCount > 0 || $0.isCancelled && !mayBeCancelled, $0.hasCancelledLoans)
             }
             if hasCancelledLoans { problems[worker.log.manifold] = "a call of withValue had to be cancelled" }
-            if isLate { problems[worker.log.manifold] = "it did not end in time" }
+            if isLate { problems[worker.log.manifold] = "it did not stop in time" }
             if let failure = error.map({ MachineFailure($0) }), failure.isError {
                 problems[worker.log.manifold] = failure.message
             }

@@ -70,7 +70,7 @@ extension EngineRunner {
     /// that do not respond are probably only busy, and the process must not be ended.
     func endProcessIfBlocked(_ error: EngineError?) {
         let exiting = EngineThread.shared.call(after: .seconds(5)) {
-            let problem = "the engine ends the process, because all of Swift's threads are blocked"
+            let problem = "the process exits, because all of Swift's threads are blocked"
             let status = error?.exitStatus ?? 1
             self.endProcess(status) {
                 self.logger.critical("\(problem)")

@@ -115,7 +115,7 @@ extension EngineRunner {
         let isStandby = self.machine.nodes[obstacle].isOff
         return .notReady(
             manifold: name,
-            cause: isStandby ? cause : "it can start only after this caller has ended: \(cause)"
+            cause: isStandby ? cause : "it can start only after this caller has finished: \(cause)"
         )
     }
 
@@ -142,7 +142,7 @@ extension EngineRunner {
             )
         }
         guard let offer, let loan = Loan(offer) else {
-            throw .notReady(manifold: worker.log.manifold, cause: "it has ended")
+            throw .notReady(manifold: worker.log.manifold, cause: "it has stopped")
         }
         self.record(loan)
         if node.isReady, let name {

@@ -116,7 +116,7 @@ extension EngineError {
         [],
         "the tenure of the calling worker has ended; let the worker of the next tenure make this change"
     )
-    package static let ended = Self(.ended, [], "the engine is shutting down or has ended")
+    package static let ended = Self(.ended, [], "the engine is shutting down or has shut down")
     package static let alreadyRun = Self(.alreadyRun, [], "an engine can run only once; create a new one")
 
     package static func badConfiguration(_ problem: String) -> Self {
@@ -203,7 +203,7 @@ extension EngineError {
 
 extension EngineError {
     package static func fatal(manifold: String, _ cause: any Error) -> Self {
-        var error = Self(.fatal, [manifold], "manifold \(manifold) ended the engine: \(cause.readableText)")
+        var error = Self(.fatal, [manifold], "manifold \(manifold) shut down the engine: \(cause.readableText)")
         error.underlyingError = cause
         error.exitStatus = (cause as? any ExitStatusError)?.exitStatus ?? 1
         return error

@@ -106,7 +106,7 @@ package actor EngineRunner {
         self.timer.cancel()
         let errors =
             self.fatalErrors + (self.machine.failedStops.isEmpty ? [] : [.failedStops(self.machine.failedStops)])
-        for other in errors.dropFirst() { self.warn("another error also ended the engine", error: "\(other)") }
+        for other in errors.dropFirst() { self.warn("another error also shut down the engine", error: "\(other)") }
         self.events.finish()
         self.turns.finish()
         // Wait until the last log lines are written, but no longer than 5 seconds, because a log handler may block.

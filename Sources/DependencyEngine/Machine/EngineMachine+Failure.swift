@@ -74,7 +74,7 @@ extension EngineMachine {
         if failures >= policy.budget ?? .max {
             switch policy.exhausted {
             case .endEngine(let code):
-                let reason = self.state == .running ? "failed \(failures) times; its policy ends the engine" : nil
+                let reason = self.state == .running ? "failed \(failures) times; its policy shuts down the engine" : nil
                 self.report(.failed, id, reason: reason, error: message)
                 return self.end(id, .budgetSpent(id, code: code, message), failure)
             case .park where self.state == .running:
@@ -130,7 +130,7 @@ extension EngineMachine {
     /// Begins to shut down the engine because of an error.
     private mutating func end(_ id: ManifoldID, _ outcome: MachineOutcome, _ failure: MachineFailure) {
         self.fatalErrors.append(FatalError(outcome: outcome, cause: failure.cause))
-        self.shutDown(.graceful, because: "\(self.nodes[id].name) has ended the engine: \(failure.message)")
+        self.shutDown(.graceful, because: "\(self.nodes[id].name) has shut down the engine: \(failure.message)")
     }
 
     /// Treats a running start function or worker as failed, and stops it after the workers that use its output.

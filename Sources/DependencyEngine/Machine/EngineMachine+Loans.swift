@@ -119,7 +119,7 @@ extension EngineMachine {
     mutating func abandonLoans(of id: ManifoldID) {
         let count = self.nodes[id].loans.count
         guard count > 0 else { return }
-        let problem = "a call of withValue did not end in time and may still run"
+        let problem = "a call of withValue did not finish in time and may still run"
         self.nodes[id].abandoned.count += count
         self.nodes[id].stopError = problem
         self.report(.warning, id, reason: "abandons its loans", error: problem)

@@ -185,11 +185,11 @@ extension EngineMachine {
             return "waits for " + missing.map { self.nodes[$0.provider].name }.abbreviated()
         }
         if let abstention = self.degradation(of: id) { return abstention }
-        if self.nodes[id].abandoned.delaysStart { return "waits for its previous \(self.wording.nouns.worker) to end" }
+        if self.nodes[id].abandoned.delaysStart { return "waits for its previous \(self.wording.nouns.worker) to stop" }
         if self.nodes[id].userCount > 0 || self.nodes[id].loans.count > 0 { return self.waitingForUsersText(id) }
         if self.waitsForFirstStarts(id) { return "waits a few seconds for the start of the outermost workers" }
         if !self.hasRequiredInputs(id) {
-            return "waits for the \(self.wording.nouns.worker)s of the old declarations to end"
+            return "waits for the \(self.wording.nouns.worker)s of the old declarations to stop"
         }
         guard self.nodes[id].settling.waitsForMembers else { return "waits for its optional inputs to settle" }
         let members = self.nodes[id].inputs.filter { self.isAwaitedMember($0, of: id) }.map {
@@ -204,6 +204,6 @@ extension EngineMachine {
         let lenders = awaited.isEmpty ? self.stopping.groups.awaitedLenders(of: id).union([id]) : [id]
         let count = lenders.reduce(0) { $0 + self.nodes[$1].loans.count }
         let borrowers = count == 0 ? [] : [count == 1 ? "a request" : "\(count) requests"]
-        return "waits for " + (borrowers + awaited.map { self.nodes[$0].name }).abbreviated() + " to end"
+        return "waits for " + (borrowers + awaited.map { self.nodes[$0].name }).abbreviated() + " to finish"
     }
 }

@@ -105,7 +105,7 @@ extension EngineMachine {
     mutating func roundTimerFired(of id: ManifoldID) {
         guard self.state == .running, let schedule = self.schedule(of: id) else { return }
         guard schedule.roundBegan == nil else {
-            return self.setDegradation(of: id, to: "its round has not ended within \(schedule.patience.roughText)")
+            return self.setDegradation(of: id, to: "its round has not finished within \(schedule.patience.roughText)")
         }
         self.schedules[self.nodes[id].name]?.roundBegan = self.now
         self.setStateTimer(id, after: schedule.patience)

@@ -266,8 +266,8 @@ extension EngineMachine {
     mutating func cancelSlowStop(_ id: ManifoldID) {
         // A cancelled round stays due, so this is a clean stop.
         guard self.nodes[id].manifold?.form != .periodic else { return self.cancel(id) }
-        self.report(.warning, id, reason: "is cancelled now", error: "it did not end in time after the request to stop")
-        self.stopFailed(id, "it did not end in time and was cancelled")
+        self.report(.warning, id, reason: "is cancelled now", error: "it did not stop in time after the request")
+        self.stopFailed(id, "it did not stop in time and was cancelled")
         self.cancel(id)
     }
 
@@ -305,8 +305,9 @@ extension EngineMachine {
         guard case .stopping(let phase, let stop) = self.nodes[id].state else { return }
         self.nodes[id].abandoned.count += 1
         self.nodes[id].abandoned.delaysStart = !stop.isStuck
-        self.nodes[id].stopError = "it did not end in time and may still run"
-        let problem = "\(phase == .starting ? "its start" : "its worker") did not end in time and may still run"
+        self.nodes[id].stopError = "it did not stop in time and may still run"
+        let problem =
+            "\(phase == .starting ? "its start did not finish" : "its worker did not stop") in time and may still run"
         self.report(.abandoned, id, reason: problem)
         self.actions.append(.abandon(id))
         if self.configuration.endsAfterAbandoning, self.state == .running,

@@ -94,7 +94,7 @@ extension EngineMachine {
     }
 
     mutating func failSlowStart(_ id: ManifoldID) {
-        let message = "its start did not end within \(self.startDeadline(id))"
+        let message = "its start did not finish within \(self.startDeadline(id))"
         self.failRunning(id, MachineFailure(kind: .failed, message: message), .startTooSlow)
     }
 

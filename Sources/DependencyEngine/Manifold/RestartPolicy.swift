@@ -79,7 +79,7 @@ public struct RestartPolicy: Sendable, Hashable {
             return "a budget of \(budget) failures is less than 1, which parks at the first failure"
         }
         if self.budget == nil, self.exhausted != .park {
-            return "its restart policy can never end the engine, because it has no budget of failures"
+            return "its restart policy can never shut down the engine, because it has no budget of failures"
         }
         return nil
     }

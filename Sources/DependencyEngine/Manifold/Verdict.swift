@@ -51,5 +51,5 @@ func ignoreAfterCancellation(_ error: any Error, classify: (@Sendable (any Error
     if error is CancellationError { return }
     if error is Verdict { throw error }
     if case .fatal(let cause)? = classify?(error) { throw Verdict.fatal(cause) }
-    logger.info("the cancelled work has ended with: \(error.readableText)")
+    logger.info("the cancelled work has finished with: \(error.readableText)")
 }

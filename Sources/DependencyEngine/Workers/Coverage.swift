@@ -46,7 +46,7 @@ package final class Coverage: Sendable {
         let id = ObjectIdentifier(user)
         self.change { state in
             guard state.users[id] != nil, state.abandoned.insert(id).inserted, state.waitsForAbandoned else { return }
-            let problem = "\(user.title) did not end in time, and keeps this tenure from ending"
+            let problem = "\(user.title) did not finish in time, and keeps this tenure from ending"
             state.holder?.send(.externalWorkIsEnding(id, survivor: problem))
         }
     }

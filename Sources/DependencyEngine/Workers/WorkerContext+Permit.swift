@@ -47,7 +47,7 @@ extension WorkerContext {
             if coverage.holder == nil, coverage.permit.safeTimeLeft > time * 2 { continue }
             guard let user = coverage.users.filter(\.isSwiftCode).min(by: { $0.title < $1.title }) else { continue }
             let problem =
-                "\(coverage.permit.endReason), and \(user.title) still runs \(time) after its cancellation: make it end when its task is cancelled"
+                "\(coverage.permit.endReason), and \(user.title) still runs \(time) after its cancellation: make it stop when its task is cancelled"
             // A test fails instead, because its process must continue.
             if await user.engine.testWaitLimit != nil {
                 return self.send(.hasFailed(MachineFailure(Verdict.fatal(LateWork(description: problem)))))

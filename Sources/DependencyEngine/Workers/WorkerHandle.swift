@@ -268,5 +268,5 @@ final class WorkerHandle: TaskExecutor {
 struct UnexpectedReturn: ExitError, CustomStringConvertible {
     let isNormalInShutdown = true
     let isEndOfBatch = false
-    let description = "it returned although it was not asked to stop; declare work that ends as a job"
+    let description = "it returned although it was not asked to stop; declare work that finishes as a job"
 }

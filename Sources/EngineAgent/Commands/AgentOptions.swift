@@ -86,7 +86,7 @@ package struct ListenOption: ParsableArguments, Sendable {
 package struct ShutdownOption: ParsableArguments, Sendable {
     @Option(
         help: ArgumentHelp(
-            "End within this time after the request to stop, such as 25s. Cancel what is too slow.",
+            "Exit within this time after the request to stop, such as 25s. Cancel what is too slow.",
             valueName: "duration"
         ),
         transform: DurationArgument.parse

@@ -5,7 +5,7 @@ enum ForeignKeys {
         (["depends_on", "depends-on", "dependencies", "requires"], #"use "needs", or "after" for the order alone"#),
         (
             ["restart", "autorestart", "availability", "restart_policy", "on-success", "on-failure"],
-            #"remove it, because each program restarts when it ends. Use "job: true" for one that runs once, or "ends-stack: true""#
+            #"remove it, because each program restarts when it exits. Use "job: true" for one that runs once, or "ends-stack: true""#
         ),
         (
             ["cmd", "entrypoint", "exec", "run", "script", "shell", "args"],

@@ -154,7 +154,7 @@ package struct ProgramDeclaration: AgentSettings {
         try Self.require(
             !self.job || !self.notify && self.probe.isEmpty,
             .job,
-            "is ready when it has ended: remove \"notify\" and \"probe\""
+            "is ready when it has finished: remove \"notify\" and \"probe\""
         )
         try Self.require(
             !self.after.contains(where: self.needs.contains),

@@ -24,7 +24,7 @@ package struct JournalCatalog {
             ("agent-ready", "The agent is ready", "Its essential \(worker)s run. No action is needed."),
             ("agent-stopped", "The agent has stopped", "All \(worker)s have stopped cleanly."),
             (
-                "agent-failed", "The agent has ended with an error",
+                "agent-failed", "The agent has exited with an error",
                 "Fix the problem in the message. After exit status 78, systemd does not restart it."
             ),
             ("reloaded", "The settings were reloaded", "The \(worker)s whose settings have changed restart."),
@@ -47,7 +47,7 @@ package struct JournalCatalog {
             ("parked", "The \(worker) @WORKER@ is \(parked)", "Start it with `\(self.program) start @WORKER@`."),
             (
                 "crashed", "The previous run of the agent has crashed",
-                "The lines before its end show where. A \(worker) that keeps crashing may be quarantined."
+                "Its last lines show where. A \(worker) that keeps crashing may be quarantined."
             ),
             (
                 "quarantined", "The \(worker) @WORKER@ is \(parked) because it kept crashing the agent",
@@ -60,7 +60,7 @@ package struct JournalCatalog {
             ("resumed", "The \(worker) @WORKER@ is no longer \(parked)", why),
             (
                 "abandoned", "The \(worker) @WORKER@ did not stop in time",
-                "It may still use a thread or files. Restart the agent to end it."
+                "It may still use a thread or files. Restart the agent to stop it."
             ),
             (
                 "worker-changed", "An operator has changed a \(worker)",

@@ -188,7 +188,7 @@ actor StoreRunner {
     ) -> Task<Void, Never>? {
         guard self.callCount < Self.mostCalls else {
             self.enqueue {
-                completion($0, .failure(LeaseClientError(.timedOut, "earlier calls of the store do not end")))
+                completion($0, .failure(LeaseClientError(.timedOut, "earlier calls of the store do not finish")))
             }
             return nil
         }

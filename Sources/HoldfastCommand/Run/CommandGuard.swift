@@ -69,7 +69,7 @@ struct CommandGuard {
             let rest = processes.first(where: { !$0.isZombie }),
             !exchange(&self.hasReportedJobs, with: true), isatty(STDERR_FILENO) == 1
         {
-            Notices.print("holding the lease until the command's background process \(rest) has ended")
+            Notices.print("holding the lease until the command's background process \(rest) has exited")
         }
         guard program.hasSurvivor || processes.contains(where: \.isProtected) else {
             self.extensions.take()?.cancel()

@@ -76,7 +76,7 @@ extension LeaseRun {
         let outcome =
             reported
             ?? .withoutGuard(
-                "the process \(CommandGuard.name) was killed; the command was ended",
+                "the process \(CommandGuard.name) was killed; the command was killed too",
                 deadlines: Self.deadlines(of: held),
                 now: .sinceBoot()
             )
@@ -92,7 +92,7 @@ extension LeaseRun {
         if outcome.isLate {
             let lost = held.min { $0.commandDeadlines.stop < $1.commandDeadlines.stop } ?? held[0]
             (status.state, termination) = (.lost, .exited(ExitStatus.lost))
-            status.reason = "\(lost.lossDescription); \(kill ?? "the command has ended")"
+            status.reason = "\(lost.lossDescription); \(kill ?? "the command has exited")"
         } else if let problem = try? await probing.value {
             (status.state, termination) = (.unhealthy, .exited(ExitStatus.unhealthy))
             status.reason = "the command was stopped, because \(problem)"

@@ -15,14 +15,14 @@ struct LeaseRun: ParsableCommand, Sendable {
         usage: "holdfast lease run <name> ... [<options>] -- <command> ...",
         discussion: """
             Waits for the lease, and runs the command with HOLDFAST_TOKEN and HOLDFAST_LEASE in its environment. The lease is \
-            extended until the last process of the command has ended, including background jobs and daemons. If it is revoked \
+            extended until the last process of the command has exited, including background jobs and daemons. If it is revoked \
             or cannot be extended, the command gets the stop signal, and all its processes are killed before another holder can get \
-            the lease. They also end if holdfast is killed.
+            the lease. They are also killed if holdfast is killed.
 
             With HOLDFAST_LEASE_STORE=postgres://USER@HOST/DATABASE, the lease is in PostgreSQL, and needs no controllers. In a pod \
             with HOLDFAST_LEASE_STORE=kubernetes, it is a Lease of Kubernetes.
 
-            Exit status: that of the command, 128 + the signal that ended it, 75 if the lease was lost, 69 if the probe failed, 3 if another holder \
+            Exit status: that of the command, 128 + the signal that killed it, 75 if the lease was lost, 69 if the probe failed, 3 if another holder \
             still has the lease after --timeout or with --no-wait, 1 if the cluster is not available then, 4 if the \
             account has reached its quota. The command can \
             return the same numbers. Use --status-file to tell them apart.
@@ -69,7 +69,7 @@ struct LeaseRun: ParsableCommand, Sendable {
 
     @Option(
         help:
-            "The time between the stop signal and the end of a lease that cannot be extended, from 200ms to a quarter of --for. (default: a tenth, at most 5s)",
+            "The time between the stop signal and the expiry of a lease that cannot be extended, from 200ms to a quarter of --for. (default: a tenth, at most 5s)",
         transform: DurationArgument.parse
     )
     var grace: DurationArgument?

@@ -134,7 +134,7 @@ struct RestoreCommand: ParsableCommand {
             Writes the same files as 'holdfastd bootstrap'. The new cluster has the leases, pins and accounts of the backup, and \
             grants nothing until 'holdfast cluster open'. All clients need its "ca-certificate", and the administrator gets a new token.
 
-            Because of its new authority, it cannot end the old controllers. If you have their secret, prefer 'holdfastd create --from'.
+            Because of its new authority, it cannot shut down the old controllers. If you have their secret, prefer 'holdfastd create --from'.
             """
     )
 

@@ -202,7 +202,7 @@ import Testing
             for n in 1 2 3 4; do
                 await systemctl is-failed -q holdfastd@$n
                 [ $(show Result holdfastd@$n) = watchdog ]
-                logged 'ended by SIGABRT' -u holdfastd@$n
+                logged 'killed by SIGABRT' -u holdfastd@$n
             done
             logged 'thread engine:'
             logged '^/usr/bin/holdfastd('

@@ -110,7 +110,7 @@ import Testing
 
             for n in 2 3; do restart $n; fails 78 wait ${pids[n]}; grep 'a restored cluster has replaced' $n.log; done
             restart 2; fails 78 wait ${pids[2]}
-            await 'grep -o "has ended the old controller at [^ ]*" 4.log | sort -u | wc -l | grep 2'
+            await 'grep -o "has shut down the old controller at [^ ]*" 4.log | sort -u | wc -l | grep 2'
             holdfastd salvage salvaged --config 3.json | grep 'leases: 1'
             """
         )

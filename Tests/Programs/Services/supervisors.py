@@ -67,7 +67,7 @@ class Worker:
         def log(): return run("journalctl", "--output=cat", f"WORKER={self.name}")
         failures = [f"{self.name} failed", f"{self.name} did not stop cleanly"]
         wait_for(f"the end of {self.name} is logged", lambda: any(text in log() for text in [f"{self.name} stopped", *failures]))
-        return not any(text in log() for text in ["ended with status", *failures])
+        return not any(text in log() for text in ["exited with status", *failures])
 
 
 class LeasedPlugin(Worker):

@@ -10,7 +10,7 @@ await 'holdfast-agent logs web | grep "web: system as nobody"'
 await 'engine history web -n 1 | grep "web is ready"'
 [ -z "$(journalctl -q --namespace agent -p warning -u holdfast-agent)" ]
 kill -ABRT $(show MainPID holdfast-agent)
-await 'holdfast-agent logs | grep "error: ended by SIGABRT"'
+await 'holdfast-agent logs | grep "error: killed by SIGABRT"'
 systemctl stop holdfast-agent
 
 useradd --create-home --uid 4321 ada

@@ -41,7 +41,7 @@ import Testing
             grep "start migrate" refusal
             kill $agent
             fails 1 wait $agent
-            grep 'database.*did not end in time' log
+            grep 'database.*did not stop in time' log
             fails 1 grep saved log
             """#
         )

@@ -81,7 +81,7 @@ import Testing
             try await self.untilAbandoned(engine, clock)
             clock.advance(by: .seconds(86_400))
             let holder = try #require(await engine.report()["leader"])
-            #expect(holder.state == .stopping && holder.reason?.contains("store did not end in time") == true)
+            #expect(holder.state == .stopping && holder.reason?.contains("store did not finish in time") == true)
             self.gate.open()
             await self.journal.wait(for: "released 1")
             #expect(self.journal.lines.filter { $0 != "probed" } == ["stuck", "unstuck", "released 1"])

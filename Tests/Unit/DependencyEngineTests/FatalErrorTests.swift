@@ -60,9 +60,9 @@ private struct ErrorLog: LogHandler {
         #expect(error.manifolds == ["first"] && "\(cause)" == "mild")
         #expect(
             await engine.fatalErrors.map(\.description) == [
-                "manifold first ended the engine: mild", "manifold second ended the engine: severe",
+                "manifold first shut down the engine: mild", "manifold second shut down the engine: severe",
             ]
         )
-        #expect(log.lines.contains { $0.contains("another error also ended the engine") && $0.contains("severe") })
+        #expect(log.lines.contains { $0.contains("another error also shut down the engine") && $0.contains("severe") })
     }
 }

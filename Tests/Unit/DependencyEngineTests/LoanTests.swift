@@ -68,7 +68,7 @@ import Testing
                 let other = Task.detached {
                     try await engine.withValue(of: .a.under("south")) { _ in self.journal.ends }
                 }
-                #expect(try await engine.why("north/b").reason.hasSuffix("waits for a request to end"))
+                #expect(try await engine.why("north/b").reason.hasSuffix("waits for a request to finish"))
                 #expect(try await engine.withValue(of: .b.under("north")) { $0 } == "b")
                 #expect(self.journal.ends.isEmpty)
                 return other
@@ -157,7 +157,7 @@ import Testing
                     try await engine.bounce(self.pool)
                 }
                 do { Issue.record("got \(try await second)") } catch {
-                    #expect("\(error)".contains("only after this caller has ended"))
+                    #expect("\(error)".contains("only after this caller has finished"))
                 }
             }
         }
@@ -323,7 +323,7 @@ import Testing
                 try await end.value()
             }
             await self.journal.wait(for: "cancelled")
-            #expect(try await engine.why("a").reason.contains("waits for a request to end"))
+            #expect(try await engine.why("a").reason.contains("waits for a request to finish"))
             end.complete(.success(()))
             try await request
             try await engine.ready(.a)

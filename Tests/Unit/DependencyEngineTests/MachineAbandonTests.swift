@@ -20,7 +20,7 @@ import Testing
         } else {
             rig.send(.request(request == 0 ? .bounce : .resume, rig.id("worker")))
         }
-        #expect(rig.report["worker"]?.reason == "waits for its previous worker to end; an abandoned worker still runs")
+        #expect(rig.report["worker"]?.reason == "waits for its previous worker to stop; an abandoned worker still runs")
         #expect(rig.machine.isSettled && rig.node("worker").generation == 1)
         rig.ended("worker")
         #expect(rig.state("worker") == .starting)

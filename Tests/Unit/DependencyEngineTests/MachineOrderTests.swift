@@ -19,7 +19,7 @@ import Testing
         default: rig.send(.request(.park, names.map(rig.id)))
         }
         #expect(rig.take().filter { $0.hasPrefix("stop") } == ["stop web"])
-        #expect(rig.report["db"]?.reason?.hasSuffix("waits for web to end") == true)
+        #expect(rig.report["db"]?.reason?.hasSuffix("waits for web to finish") == true)
         rig.ended("web")
         #expect(rig.take().contains("stop db"))
     }

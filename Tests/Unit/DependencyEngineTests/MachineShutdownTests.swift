@@ -35,7 +35,7 @@ import Testing
         }
         #expect(try reason { $0.send(.shutdown(.graceful)) } == "a shutdown was requested")
         #expect(try reason { $0.send(.shutdown(.cancelled)) } == "the task that runs it was cancelled")
-        #expect(try reason { $0.ended("b", error: Verdict.fatal(Broken())) } == "b has ended the engine: broken")
+        #expect(try reason { $0.ended("b", error: Verdict.fatal(Broken())) } == "b has shut down the engine: broken")
     }
 
     @Test("no worker stops until each draining worker has finished or has reached its deadline")
@@ -224,7 +224,7 @@ import Testing
         ])
         rig.started("disk", "hub", "raft", "cache", "http")
         rig.send(.shutdown(.graceful))
-        #expect(rig.report["cache"]?.reason?.hasSuffix("waits for http to end") == true)
+        #expect(rig.report["cache"]?.reason?.hasSuffix("waits for http to finish") == true)
         for name in ["http", "cache", "raft", "hub", "disk"] {
             #expect(rig.take().filter { $0.hasPrefix("stop") } == ["stop \(name)"])
             rig.ended(name)

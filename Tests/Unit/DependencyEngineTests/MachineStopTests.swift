@@ -82,7 +82,7 @@ import Testing
         rig.advance(.seconds(8))
         #expect(!rig.take().contains("start a"))
         #expect(rig.state("a") == .waiting)
-        #expect(rig.machine.reason(rig.id("a"), now: rig.now) == "waits for b, c to end")
+        #expect(rig.machine.reason(rig.id("a"), now: rig.now) == "waits for b, c to finish")
     }
 
     @Test("errors after a requested stop are not counted as failures")
@@ -111,7 +111,7 @@ import Testing
         rig.send(.request(.bounce, rig.id("b")))
         rig.advance(.seconds(10))
         #expect(rig.take() == ["retract c", "stop c", "cancel c"])
-        #expect(rig.events.last?.error == "it did not end in time after the request to stop")
+        #expect(rig.events.last?.error == "it did not stop in time after the request")
         rig.advance(.seconds(5))
         #expect(rig.take() == ["abandon c", "retract b", "stop b"])
         #expect(rig.report["c"]?.abandoned == 1)

@@ -145,7 +145,7 @@ extension ManualClock {
             try await self.clock.pass(seconds: Double(limit - 1))
             #expect(await engine.report()["task"]?.degraded == nil)
             try await self.clock.pass(seconds: 2)
-            #expect(await engine.report()["task"]?.degraded?.hasPrefix("its round has not ended within 1m") == true)
+            #expect(await engine.report()["task"]?.degraded?.hasPrefix("its round has not finished within 1m") == true)
             try await self.clock.pass(seconds: 90)
             #expect(await engine.report()["task"]?.degraded == nil)
         }

@@ -51,14 +51,14 @@ import Testing
     func stubbornWorkers(name: String) async throws {
         let (status, output) = try await self.run(name, isTerminated: true)
         #expect(status == 1, "\(output)")
-        #expect(output.contains("did not end in time and may still run"), "\(output)")
+        #expect(output.contains("did not stop in time and may still run"), "\(output)")
     }
 
     @Test("the engine ends the process if blocked threads prevent the caller of run from continuing")
     func blockedCaller() async throws {
         let (status, output) = try await self.run("blocked-caller", isTerminated: false)
         #expect(status == 1, "\(output)")
-        #expect(output.contains("the engine ends the process, because all of Swift's threads are blocked"), "\(output)")
+        #expect(output.contains("the process exits, because all of Swift's threads are blocked"), "\(output)")
     }
 
     @Test(

@@ -44,7 +44,7 @@ import Testing
             #expect(report["b"]?.state == .stopping)
             #expect(report["b"]?.reason == "its input a stops (bounced on request)")
             #expect(report["a"]?.state == .stopping)
-            #expect(report["a"]?.reason == "bounced on request; waits for b to end")
+            #expect(report["a"]?.reason == "bounced on request; waits for b to finish")
             rig.advance(.seconds(4))
         }
         rig.advance(.seconds(3))

@@ -168,8 +168,8 @@ import Testing
         try await withManualEngine(self.tenant("north").manifolds) { engine, clock in
             try await engine.withValue(of: .b.under("north")) { _ in
                 try await engine.park("north")
-                #expect(try await engine.why("north/b").reason.hasSuffix("waits for a request to end"))
-                #expect(try await engine.why("north/a").reason == "parked on request; waits for north/b to end")
+                #expect(try await engine.why("north/b").reason.hasSuffix("waits for a request to finish"))
+                #expect(try await engine.why("north/a").reason == "parked on request; waits for north/b to finish")
                 // The workers under the prefix `north` are stopping. A `withValue` call that is nested in the outer one
                 // still gets the values that the outer call keeps alive. A call from another task fails.
                 #expect(try await engine.withValue(of: .a.under("north")) { $0 } == "north")

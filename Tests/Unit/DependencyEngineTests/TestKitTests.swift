@@ -98,7 +98,7 @@ import Testing
                 try await until(engine) { !waitsForEver && $0["a"]?.failureCount == 1 }
             }
         }
-        #expect(error?.description.hasPrefix("manifold a ended the engine: broken") == true)
+        #expect(error?.description.hasPrefix("manifold a shut down the engine: broken") == true)
     }
 
     @Test("waiting for a report ends with the engine")
@@ -133,6 +133,6 @@ import Testing
         let error = await #expect(throws: EngineError.self) {
             try await withManualEngine([failing]) { engine, _ in try await engine.ready(["a"]) }
         }
-        #expect(error?.description == "manifold a ended the engine: broken")
+        #expect(error?.description == "manifold a shut down the engine: broken")
     }
 }

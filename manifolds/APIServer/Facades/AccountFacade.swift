@@ -204,7 +204,7 @@ extension Accounts {
         guard !hasOldToken else {
             throw .notValid(
                 "the previous token of \(account.name) is still valid, and an account can keep only one old token:"
-                    + " wait until that token ends, or end it now with 'account rotate --token-file' and the current token"
+                    + " wait until that token expires, or revoke it now with 'account rotate --token-file' and the current token"
             )
         }
         return keepingCurrentToken(for: milliseconds)

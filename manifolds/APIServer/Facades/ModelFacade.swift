@@ -93,7 +93,7 @@ extension FacadeCall {
                 throw RPCFailure(
                     code: "refused",
                     message:
-                        "the model \(model.name) has held or pinned leases: end those that 'holdfast lease list --model \(model.name)' shows"
+                        "the model \(model.name) has held or pinned leases: revoke or unpin those that 'holdfast lease list --model \(model.name)' shows"
                 )
             }
             // Do not remove this model if it is the default model of an account that also uses other models. An account

@@ -56,7 +56,7 @@ import Testing
             (#"{"command": ["true"], "lease-duration": "5s"}"#, #"needs "lease""#),
             (#"{"command": ["true"], "stop-signal": "SIGNAL"}"#, "the name of a signal"),
             (#"{"command": ["true"], "log-lines-per-second": 10001}"#, "from 1 to 10000"),
-            (#"{"command": ["true"], "job": true, "notify": true}"#, #""job" is ready when it has ended"#),
+            (#"{"command": ["true"], "job": true, "notify": true}"#, #""job" is ready when it has finished"#),
             (#"{"command": ["true"], "after": ["prot"]}"#, #""after" contains the unknown worker prot"#),
             (#"{"command": ["true"], "after": ["job"]}"#, "this cycle"),
             (#"{"command": ["true"], "start-timeout": "0s"}"#, "longer than 0s"),

@@ -216,7 +216,7 @@ private final class FakePermit: ProgramPermit {
             kill(try await self.process(of: "middle", in: engine), SIGKILL)
             try await until(engine) { $0["slow"]?.state == .stopping }
             self.permit.state.setter.update { $0.isRequested = true }
-            try await until(engine) { $0["holder"]?.reason?.hasSuffix("waits for slow to end") == true }
+            try await until(engine) { $0["holder"]?.reason?.hasSuffix("waits for slow to finish") == true }
             #expect(self.permit.ended == nil)
             end.complete(.success(()))
             #expect(try await eventually { self.permit.ended } == FakePermit.End())

@@ -51,7 +51,7 @@ import Testing
         }
         try await withEngine([.constant(word, "hi"), manifold], clock: ManualClock(), failing: ["echo"]) { engine in
             try await until(engine) { $0["echo"]?.state == .backingOff }
-            #expect(await engine.report()["echo"]?.lastError == "sh ended with status 0; its last output: hi hi /")
+            #expect(await engine.report()["echo"]?.lastError == "sh exited with status 0; its last output: hi hi /")
         }
     }
 
