@@ -145,7 +145,7 @@ struct NewTokenOptions: ParsableArguments {
                 guard new.caCertificate.contains(saved.caCertificate) || saved.caCertificate.contains(new.caCertificate)
                 else {
                     throw CommandError(
-                        "\(name) exists, but its file has another authority and other controllers: delete the file"
+                        "\(name) exists, but its file has another CA and other controllers: delete the file"
                     )
                 }
                 new.controllers = saved.controllers

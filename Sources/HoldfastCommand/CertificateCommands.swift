@@ -117,17 +117,17 @@ struct ReplaceKey: ClusterCommand {
 struct RotateAuthority: ClusterCommand {
     static let configuration = CommandConfiguration(
         commandName: "rotate-authority",
-        abstract: "Replace the authority and the keys of all controllers.",
+        abstract: "Replace the certificate authority (CA) and the keys of all controllers.",
         discussion: """
-            Run this twice, while all controllers are running. The first run creates a new authority, which the controllers trust in \
+            Run this twice, while all controllers are running. The first run creates a new CA, which the controllers trust in \
             addition to the old one. Then give the file from --ca-file to all clients. The second run, with --finish, replaces the keys \
-            of the controllers and removes the old authority.
+            of the controllers and removes the old CA.
 
             Both runs also update "ca-certificate" in the file in HOLDFAST_CONFIG. If a run fails, repeat it.
             """
     )
 
-    @Flag(help: "Use the new authority. Clients that do not trust it can no longer connect.")
+    @Flag(help: "Use the new CA. Clients that do not trust it can no longer connect.")
     var finish = false
 
     @Option(
@@ -142,7 +142,7 @@ struct RotateAuthority: ClusterCommand {
         var configuration = try ClientConfiguration.loadForCommand()
         guard configuration.trustsOnlyCluster else {
             throw CommandError(
-                "this command changes \"ca-certificate\": use a file that has the cluster's own authority there"
+                "this command changes \"ca-certificate\": use a file that has the cluster's own CA there"
             )
         }
         let path = ClientConfiguration.defaultPath ?? ""

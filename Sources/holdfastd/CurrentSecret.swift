@@ -58,6 +58,6 @@ extension ControllerConfiguration {
         guard let current = try? ClusterSecret(of: self.identityFiles) else { return nil }
         let remedy = "see 'Renew the secret' in maintenance.md"
         guard let given = try? ClusterSecret(path: path) else { return "\(path) is unreadable or invalid; \(remedy)" }
-        return given.hasSameAuthority(as: current) ? nil : "\(path) does not match its authority; \(remedy)"
+        return given.hasSameAuthority(as: current) ? nil : "\(path) does not match its CA; \(remedy)"
     }
 }

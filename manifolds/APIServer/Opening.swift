@@ -89,7 +89,7 @@ extension Opening {
                 + "leader: \(remedy)"
         }
         if let unknown = addresses(.isUnknown) {
-            return "a controller of another authority or an older release runs at \(unknown), and this cluster cannot "
+            return "a controller of another CA or an older release runs at \(unknown), and this cluster cannot "
                 + "shut it down: stop it for good. If it does not belong to the old cluster, add --force"
         }
         guard self.confirmed != true else { return nil }

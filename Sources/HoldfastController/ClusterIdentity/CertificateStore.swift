@@ -106,7 +106,7 @@ package final class CertificateStore: Sendable {
         try self.change(now: now) { files in
             let certificate = try Certificate(pem: next.certificate)
             guard certificate.belongs(to: try PrivateKey(pem: next.privateKey)) else {
-                throw IdentityError(.mismatched, "the key of the new authority does not belong to its certificate")
+                throw IdentityError(.mismatched, "the key of the new CA does not belong to its certificate")
             }
             let others = try Certificate.all(in: files.read(files.authority)).filter {
                 $0.fingerprint != certificate.fingerprint

@@ -73,7 +73,7 @@ package struct Certificates: Sendable {
         guard let issuer = authorities.first(where: certificate.isSigned) else {
             throw IdentityError(
                 .foreign,
-                "the controller's certificate was not issued by this cluster's authority: issue a new one"
+                "the controller's certificate was not issued by this cluster's CA: issue a new one"
             )
         }
         let (notBefore, notAfter) = (certificate.notBefore, certificate.notAfter)

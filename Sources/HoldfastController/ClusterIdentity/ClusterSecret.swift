@@ -115,8 +115,8 @@ package struct ClusterSecret: Sendable, Codable {
             && trusted.values.allSatisfy { TimeInterval($0) <= own.notBefore.timeIntervalSince1970 }
         guard !mayBeLater else { return nil }
         return
-            "this secret belongs to another cluster than the backup, or its authority was replaced: check that it is the right backup, and "
-            + "use that cluster's current secret. To restore it with a new authority, give the controllers a new secret "
+            "this secret belongs to another cluster than the backup, or its CA was replaced: check that it is the right backup, and "
+            + "use that cluster's current secret. To restore it with a new CA, give the controllers a new secret "
             + "from 'holdfastd secret create'"
     }
 

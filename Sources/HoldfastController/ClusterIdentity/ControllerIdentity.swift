@@ -67,7 +67,7 @@ package struct ControllerIdentity: Sendable {
             )
         }
         guard self.trustsIssuer(of: parsed) else {
-            throw IdentityError(.foreign, "the authority of the peer's certificate is no longer trusted")
+            throw IdentityError(.foreign, "the CA of the peer's certificate is no longer trusted")
         }
         guard !self.members.current.excludes(name.controllerID) else {
             throw IdentityError(.refused(.removed), Refusal.removed.summary(for: name.controllerID))

@@ -145,7 +145,7 @@ package struct IdentityFiles: Sendable, Hashable {
         else {
             throw IdentityError(
                 .missing,
-                "\(path) does not contain the key of a trusted authority: copy it from another controller"
+                "\(path) does not contain the key of a trusted CA: copy it from another controller"
             )
         }
         return try ClusterAuthority(

@@ -138,7 +138,7 @@ final class HTTPConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler
                 "certificate",
                 """
                 a certificate was rejected in the TLS handshake with \(self.limiter.address): check the clocks of both hosts, and \
-                that they trust the same authority. A client with an account token must send no certificate of its own
+                that they trust the same CA. A client with an account token must send no certificate of its own
                 """
             )
             context.close(promise: nil)

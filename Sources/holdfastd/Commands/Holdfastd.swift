@@ -129,12 +129,12 @@ struct BootstrapCommand: ParsableCommand {
 struct RestoreCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "restore",
-        abstract: "Create a cluster with a new authority from a backup.",
+        abstract: "Create a cluster with a new certificate authority (CA) from a backup.",
         discussion: """
             Writes the same files as 'holdfastd bootstrap'. The new cluster has the leases, pins and accounts of the backup, and \
             grants nothing until 'holdfast cluster open'. All clients need its "ca-certificate", and the administrator gets a new token.
 
-            Because of its new authority, it cannot shut down the old controllers. If you have their secret, prefer 'holdfastd create --from'.
+            Because of its new CA, it cannot shut down the old controllers. If you have their secret, prefer 'holdfastd create --from'.
             """
     )
 

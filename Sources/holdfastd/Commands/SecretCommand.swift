@@ -49,7 +49,7 @@ struct SecretCommand: ParsableCommand {
             abstract: "Print the current secret from the data of a controller.",
             discussion: """
                 With this secret, empty controllers can join the cluster or restore a backup, but not found an empty \
-                cluster. Use it after a change of the authority or of the administrators.
+                cluster. Use it after a change of the CA or of the administrators.
                 """
         )
 

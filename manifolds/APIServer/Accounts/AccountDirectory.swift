@@ -133,7 +133,7 @@ final class AccountDirectory: Sendable {
     /// Disconnects the clients that have logged in with a certificate.
     func disconnectControllers() {
         let controllers = self.state.withLock { $0.clients.values.filter { $0.client.account == nil } }
-        for controller in controllers { controller.end("an authority or a controller was removed") }
+        for controller in controllers { controller.end("a CA or a controller was removed") }
     }
 
     // MARK: Changes

@@ -16,7 +16,7 @@ extension Facade {
             "Show": .certificates(nil) { _, _ in },
             "ReplaceKey": .certificates("replace the controller's key") { store, _ in try store.replaceKey(now: Date())
             },
-            "TrustAuthority": .certificates("trust a new authority", knowing: ["certificate", "key"]) { store, fields in
+            "TrustAuthority": .certificates("trust a new CA", knowing: ["certificate", "key"]) { store, fields in
                 guard let certificate = fields.raw("certificate")?.string, let key = fields.raw("key")?.string,
                     certificate.utf8.count + key.utf8.count <= 16 << 10
                 else {
@@ -26,9 +26,9 @@ extension Facade {
                 }
                 try store.trust(CertificateAndKey(certificate: certificate, privateKey: key), now: Date())
             },
-            "UseAuthority": .certificates("use the new authority") { store, _ in try store.useNextAuthority(now: Date())
+            "UseAuthority": .certificates("use the new CA") { store, _ in try store.useNextAuthority(now: Date())
             },
-            "RemoveAuthorities": .certificates("remove old authorities") { store, _ in
+            "RemoveAuthorities": .certificates("remove old CAs") { store, _ in
                 try store.removeOtherAuthorities(now: Date())
             },
             // This method creates a new certificate authority, and returns it without storing it. It never returns an
