@@ -102,7 +102,7 @@ struct StackAddress: AgentAddress {
             folder.map {
                 "the stack in \($0) is not running for this user: start its unit, or run '\(HoldfastAgent.name)' there. If it runs, use the agent's user and its --socket"
             }
-                ?? "there is no stack in this folder or above, and the service is not running or needs root: change the folder, or use --socket"
+                ?? "there is no stack in this directory or above, and the service is not running or needs root: change the directory, or use --socket"
         )
     }
 

@@ -21,7 +21,7 @@ struct StackOptions: ParsableArguments, Sendable {
     @Option(
         name: .shortAndLong,
         help: ArgumentHelp(
-            "The stack. (default: holdfast.yaml or holdfast.yml in the current folder, or else the files in \(Self.serviceFolder))",
+            "The stack. (default: holdfast.yaml or holdfast.yml in the current directory, or else the files in \(Self.serviceFolder))",
             valueName: "file"
         )
     )
@@ -90,12 +90,12 @@ struct StackOptions: ParsableArguments, Sendable {
             guard let name = names.first(where: Self.looksLikeStack) else { continue }
             let (file, directory) = level == 0 ? (name, ".") : ("\(folder)/\(name)", folder)
             throw ConfigurationError(
-                "this folder has no \(ProgramFiles.stackName): to use \(file), add --file \(file.quotedForShell). For all files NAME.\(ProgramFiles.stackName), add --plugins \(directory.quotedForShell)\(service)"
+                "this directory has no \(ProgramFiles.stackName): to use \(file), add --file \(file.quotedForShell). For all files NAME.\(ProgramFiles.stackName), add --plugins \(directory.quotedForShell)\(service)"
             )
         }
         guard hasService else {
             throw ConfigurationError(
-                "this folder has no \(ProgramFiles.stackName): create it with a line such as 'web: ./server', or name another file, as in --file Procfile"
+                "this directory has no \(ProgramFiles.stackName): create it with a line such as 'web: ./server', or name another file, as in --file Procfile"
             )
         }
     }
