@@ -39,7 +39,7 @@ extension HeldLease {
         await self.releaseNow() || self.safeUntil <= .now ? nil : self.releaseWarning
     }
 
-    package var releaseWarning: String { "could not revoke the lease \(self.lease); it becomes free when it expires" }
+    package var releaseWarning: String { "could not release the lease \(self.lease); it becomes free when it expires" }
 }
 
 extension Contender {

@@ -142,9 +142,9 @@ public struct LeaseResult: Sendable, Hashable {
     package var explanation: String {
         switch self.reason {
         case "not-held" where self.isRestored:
-            "the cluster was restored from a backup, which has ended this tenure: stop the work, and then revoke the lease without a token"
+            "the cluster was restored from a backup, which has ended this tenure: stop the work, and then release the lease without a token"
         case "not-held": "this holder does not have the lease: it is free, or has another holder, instance or token"
-        case "revoking": "an operator or a candidate has requested the lease; finish your work and revoke it"
+        case "revoking": "an operator or a candidate has requested the lease; finish your work and release it"
         case "try-again", "not-leader", "stopping": "no leader can be reached"
         case "expired", "deadline-exceeded": "the cluster did not answer in time"
         case "overloaded": "the cluster is overloaded"

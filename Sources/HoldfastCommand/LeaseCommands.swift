@@ -290,7 +290,7 @@ struct Extend: ClusterCommand {
 struct Revoke: ClusterCommand {
     static let configuration = CommandConfiguration(
         commandName: "revoke",
-        abstract: "Give up a lease, or revoke it as an operator."
+        abstract: "Release a lease, or revoke it as an operator."
     )
 
     @OptionGroup var options: LeaseOptions

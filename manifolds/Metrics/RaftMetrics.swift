@@ -98,7 +98,7 @@ enum RaftMetrics {
             },
             byNamespace("grants", .counter, "Leases granted to new holders.") { $0.grants },
             byNamespace("expiries", .counter, "Leases that expired.") { $0.expiries },
-            byNamespace("revokes", .counter, "Leases that were revoked.") { $0.revokes },
+            byNamespace("revokes", .counter, "Leases that were released or revoked.") { $0.revokes },
             build.family("lease_slack_seconds", .histogram, "The time that leases had left when they were extended.") {
                 [MetricSample(distribution: $0.extensionSlack)]
             },

@@ -61,7 +61,7 @@ struct LeaseRun: ParsableCommand, Sendable {
 
     @Flag(
         help: """
-            Ask a holder with a lower priority to give up the lease. Requires a --priority of at least 1. \
+            Ask a holder with a lower priority to release the lease. Requires a --priority of at least 1. \
             This is unsafe for replicated data, because this host's copy may be old or empty.
             """
     )

@@ -94,7 +94,7 @@ final class AuditLog: Sendable {
         for (operation, outcome) in zip(operations, outcomes) {
             let action: String
             switch operation.command {
-            case .revoke(_, nil, let force): action = force ? "a forced revoke" : "a revoke"
+            case .revoke(_, nil, let force): action = force ? "a forced revocation" : "a revocation"
             case .pin(_, let entity): action = "a pin for \(entity)"
             case .unpin(_, let entity): action = "the removal of " + (entity.map { "the pin for \($0)" } ?? "all pins")
             case .claim, .candidate, .extend, .revoke, .resolve, .changeAccount, .rotateToken, .changeModel,

@@ -107,6 +107,6 @@ import Testing
     @Test("a user cannot flood the audit log with such revokes")
     func auditLimit() async throws {
         for _ in 0...AuditLog.limit { _ = try await self.operation("Revoke", ["instance": .string(Self.shown)]) }
-        #expect(self.services.audited.all.count { $0.contains("requested a revoke") } == AuditLog.limit)
+        #expect(self.services.audited.all.count { $0.contains("requested a revocation") } == AuditLog.limit)
     }
 }

@@ -109,7 +109,7 @@ import Testing
             self.agent.audited.all.count { $0.hasPrefix("user-alice from 192.0.2.1 cannot call") } == Self.operations
                 .count - permitted
         )
-        #expect(self.agent.audited.all.contains { $0.contains("a forced revoke on lease/db") } == (role != .user))
+        #expect(self.agent.audited.all.contains { $0.contains("a forced revocation on lease/db") } == (role != .user))
     }
 
     @Test(
