@@ -108,7 +108,7 @@ struct ClaimOptions: ParsableArguments {
 
     @Option(
         help:
-            "A text that others can read while you hold the lease, for example your address. Only the first claim sets it."
+            "A string that others can read while you hold the lease, for example your address. Only the first claim sets it."
     )
     var value: String?
 
@@ -492,7 +492,7 @@ struct List: ClusterCommand {
     @Option(help: "The name or UUID of the model. (default: the one in the configuration)")
     var model: String?
 
-    @Option(help: "Only include leases whose names start with this text.")
+    @Option(help: "Only include leases whose names start with this string.")
     var prefix = ""
 
     @Option(help: "The maximum number of leases on one page, from 1 to 10000.")

@@ -33,7 +33,7 @@ struct Watch: ClusterCommand {
     @Option(help: "The name or UUID of the model. (default: the one in the configuration)")
     var model: String?
 
-    @Option(help: "Only include leases whose names start with this text.")
+    @Option(help: "Only include leases whose names start with this string.")
     var prefix = ""
 
     @Option(help: "Print the changes after this cursor instead of the current state.")

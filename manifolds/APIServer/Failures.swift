@@ -53,7 +53,7 @@ extension RPCFailure {
         )
     }
 
-    static func tooManyLogins(retryAfter: Int) -> RPCFailure { .tryAgain("too many log-ins", retryAfter: retryAfter) }
+    static func tooManyLogins(retryAfter: Int) -> RPCFailure { .tryAgain("too many logins", retryAfter: retryAfter) }
 
     /// - Parameter retryAfter: how long the client should wait, in milliseconds.
     static func tryAgain(_ problem: String, retryAfter: Int?) -> RPCFailure {

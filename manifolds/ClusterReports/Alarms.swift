@@ -126,7 +126,7 @@ extension ClusterView {
                 Alarm(
                     alert: "HoldfastOverloaded",
                     text: "The cluster is overloaded, and rejects or delays operations.",
-                    remedy: "Use longer leases or sessions, fewer contenders, or faster processors or disks."
+                    remedy: "Use longer leases or sessions, fewer contenders, or faster CPUs or disks."
                 )
             )
         }
@@ -148,7 +148,7 @@ extension ClusterView {
                     alert: "HoldfastFrequentElections",
                     text: "There were \(elections) elections in the last 15 minutes.",
                     remedy:
-                        "Check the network, the disks and the processor load."
+                        "Check the network, the disks and the CPU load."
                 )
             )
         }

@@ -73,7 +73,7 @@ package struct ListenOption: ParsableArguments, Sendable {
     @Option(
         name: .customLong("listen"),
         help: ArgumentHelp(
-            "Serve /metrics, /health and an overview page, without a log-in. The default host is 127.0.0.1.",
+            "Serve /metrics, /health and an overview page, without a login. The default host is 127.0.0.1.",
             valueName: "[host:]port"
         ),
         transform: { try HostAndPort(UInt16($0) == nil ? $0 : "127.0.0.1:\($0)") }

@@ -137,7 +137,7 @@ struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
         }
         let string = self.text ?? self.given?.string
         switch type {
-        case is String.Type: return try require(string, "a text in quotes")
+        case is String.Type: return try require(string, "a string in quotes")
         case is Bool.Type:
             let words = ["true": true, "yes": true, "1": true, "false": false, "no": false, "0": false]
             return try require(self.given?.bool ?? words[self.text?.lowercased() ?? ""], "true or false")
@@ -150,7 +150,7 @@ struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
                 #"a duration such as "30s", "500ms" or "1h30m""#
             )
         case is URL.Type: return try require(string.flatMap { URL(string: $0) }, "a URL")
-        case is Data.Type: return try require(string.flatMap { Data(base64Encoded: $0) }, "a text in Base64")
+        case is Data.Type: return try require(string.flatMap { Data(base64Encoded: $0) }, "a string in Base64")
         default: return nil
         }
     }

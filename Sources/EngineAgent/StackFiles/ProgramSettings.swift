@@ -15,7 +15,7 @@ enum CommandSetting: Codable, Equatable, Sendable {
         } else if let words = try? [String](from: decoder) {
             self = .words(words)
         } else {
-            throw SettingProblem("must be a line for the shell, or a list of texts")
+            throw SettingProblem("must be a line for the shell, or a list of strings")
         }
     }
 

@@ -115,7 +115,7 @@ struct YAMLDocument {
         while case let name = try parser.next(), name.type != YAML_MAPPING_END_EVENT {
             func problem(_ text: String) -> Problem { Problem(line: name.line, text: text) }
             let key = parent + [name.text]
-            guard name.type == YAML_SCALAR_EVENT else { throw problem("a key must be a text: put it in quotes") }
+            guard name.type == YAML_SCALAR_EVENT else { throw problem("a key must be a string: put it in quotes") }
             if let text = name.text.invisibleCharacterProblem { throw problem(text) }
             // In `{command: worker --queues=a,b}`, YAML takes `b` for a key without a value.
             guard !name.lacksColon else {

@@ -46,7 +46,7 @@ package enum LeaseSource: Sendable {
         let rules = [
             (
                 contender.priority == 0 && !contender.requestsHandover,
-                "priorities and hand-overs need holdfastd: remove them"
+                "priorities and handovers need holdfastd: remove them"
             ),
             (slots == 1, "slots need holdfastd: remove them"),
             (lease == Lease(lease.name), "namespaces and models of leases need holdfastd: remove them"),

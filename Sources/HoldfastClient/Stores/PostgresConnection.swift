@@ -62,7 +62,7 @@ final class PostgresConnection {
         if self.library.needsPassword(self.handle) == 1 || text.contains("authentication failed") {
             let remedy: String =
                 "check the user, and the password in the URL or in PGPASSFILE, which this user must own, with the mode 0600"
-            return LeaseClientError(.unauthorized, "PostgreSQL has refused the log-in: \(remedy) (\(text))")
+            return LeaseClientError(.unauthorized, "PostgreSQL has refused the login: \(remedy) (\(text))")
         }
         let remedy: String =
             text.contains("read-only") ? Self.readOnlyRemedy : "check the URL, the password and the server"

@@ -79,7 +79,7 @@ struct LeaseRun: ParsableCommand, Sendable {
 
     @Option(
         help: ArgumentHelp(
-            "Which processes get the stop signal: the server behind shells and launchers, only the first process, or all at once.",
+            "Which processes get the stop signal: the server behind shells and launchers, only the main process, or all at once.",
             valueName: "server|first|all"
         )
     )

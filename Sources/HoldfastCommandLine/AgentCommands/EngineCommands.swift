@@ -327,7 +327,7 @@ package struct EngineSignal<Address: EngineAddress>: AsyncParsableCommand {
     package static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "signal",
-            abstract: "Send a signal to the first process of a \(Address.noun)."
+            abstract: "Send a signal to the main process of a \(Address.noun)."
         )
     }
 

@@ -288,7 +288,7 @@ final class RPCSession: ChannelDuplexHandler {
         case .answeredWithError:
             guard !self.limiter.isLoggedIn else { return }
             self.context?.eventLoop.assumeIsolated().execute {
-                self.close(.policyViolation, "the first request must be a log-in")
+                self.close(.policyViolation, "the first request must be a login")
             }
         case .invalid(let violation): self.close(violation.code, violation.reason)
         case .notStarted(let message, let kind):

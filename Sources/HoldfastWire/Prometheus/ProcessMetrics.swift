@@ -15,7 +15,7 @@ package struct ProcessMetrics: Sendable {
         let memory = Self.memory()
         let build = FamilyBuilder(prefix: "process_", statistics: ())
         return [
-            build.family("cpu_seconds", .counter, "Processor time used in user and kernel mode.") {
+            build.family("cpu_seconds", .counter, "CPU time used in user and kernel mode.") {
                 [MetricSample(real: Self.processorSeconds())]
             },
             build.family("resident_memory_bytes", .gauge, "Physical memory in use.") {

@@ -85,7 +85,7 @@ import Testing
             shop engine report | grep 'database  *ready  *1 '
             echo '{"greeting": 1}' >/etc/shop.json
             fails 1 systemctl reload shop
-            logged '/etc/shop.json: "greeting" must be a text' EVENT=reload-failed
+            logged '/etc/shop.json: "greeting" must be a string' EVENT=reload-failed
             shop engine bounce tenants/web
             await 'shop engine history tenants/web | grep "generation 3.*ready"'
             get /metrics | grep 'engine_starts_total{manifold="tenants/web"} 3'

@@ -21,7 +21,7 @@ extension Facade {
                     certificate.utf8.count + key.utf8.count <= 16 << 10
                 else {
                     throw RPCFailure.notValid(
-                        "\"certificate\" and \"key\" must be PEM texts of at most 16 KiB together"
+                        "\"certificate\" and \"key\" must be PEM strings of at most 16 KiB together"
                     )
                 }
                 try store.trust(CertificateAndKey(certificate: certificate, privateKey: key), now: Date())

@@ -59,7 +59,7 @@ final class APISession: RPCHandler {
         guard let client = self.client else {
             guard !Login.isMeant(by: request) else { return self.logIn(request, reply) }
             reply.fail(.notLoggedIn)
-            return self.connection.close("the first request must be a log-in")
+            return self.connection.close("the first request must be a login")
         }
         self.start(request, client, replicaDelay: nil, reply)
     }
@@ -271,7 +271,7 @@ final class APISession: RPCHandler {
                 .loginFailed,
                 account: account,
                 address: address,
-                "a log-in as \(name) from \(address) failed: \(error.message)"
+                "a login as \(name) from \(address) failed: \(error.message)"
             )
             completion(.failure(error))
         }

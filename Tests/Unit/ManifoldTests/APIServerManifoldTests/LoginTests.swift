@@ -99,7 +99,7 @@ import Testing
         let session = try TestServices().session()
         let rejection = await failure { try await session.call(facade, 1, "Ping") }
         #expect(rejection?.code == "unauthorized access")
-        #expect(await session.closed.first { _ in true } == "the first request must be a log-in")
+        #expect(await session.closed.first { _ in true } == "the first request must be a login")
     }
 
     @Test("a second login is rejected, and the first one stays valid")
