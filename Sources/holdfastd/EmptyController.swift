@@ -133,7 +133,7 @@ struct EmptyController: Sendable {
         case .found:
             guard let order, !order.cancellation.isCancelled else {
                 order?.outcome.complete(.failure(CancellationError()))
-                return "'holdfastd create' has exited before the founding"
+                return "'holdfastd create' has exited before the cluster was created"
             }
             self.state.withLock { $0 = .enrolling }
             do {
@@ -142,10 +142,10 @@ struct EmptyController: Sendable {
                 }
             } catch {
                 order.outcome.complete(.success(.refused(reason: "\(error)")))
-                return "it could not found a cluster: \(error)"
+                return "it could not create a cluster: \(error)"
             }
             order.outcome.complete(.success(.founded))
-            self.logger.notice("founded a new cluster \(order.backup == nil ? "without leases" : "from a backup")")
+            self.logger.notice("created a new cluster \(order.backup == nil ? "without leases" : "from a backup")")
         case .join(let address, let request):
             self.state.withLock { $0 = .enrolling }
             let files: [String: String]

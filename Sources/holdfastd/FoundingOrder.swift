@@ -44,18 +44,18 @@ package struct FoundingOrder {
         let identity = try ClusterSecret(path: file).temporaryIdentity(of: own, now: Date())
         var connection: RPCClient?
         var isFounded = false
-        try await self.repeating(orElse: "nothing was founded") {
+        try await self.repeating(orElse: "nothing was created") {
             switch try await self.order(contents, on: &connection, as: identity) {
             case .founded: isFounded = true
             case .clusterExists: break
             case .notYet(let reason): return reason
-            case .refused(let reason): throw ConfigurationError("the controller has founded nothing, because \(reason)")
+            case .refused(let reason): throw ConfigurationError("the controller has created nothing, because \(reason)")
             }
             return nil
         }
         await connection?.close()
         guard isFounded else { return nil }
-        try await self.repeating(orElse: "the cluster was founded, but is not complete", quietFor: .seconds(5)) {
+        try await self.repeating(orElse: "the cluster was created, but is not complete", quietFor: .seconds(5)) {
             for controller in self.settings.controllers {
                 let address = controller.peerAddress ?? controller.address
                 let answer: Enrolment.Answer? = try? await Enrolment.Method.describe.call(
@@ -96,7 +96,7 @@ package struct FoundingOrder {
         let parameters: JSONValue = ["tokens-above": .int(Int64(self.tokensAbove))]
         do { return try await Enrolment.Method.create.call(parameters, on: client) } catch {
             throw ConfigurationError(
-                "the controller has not answered (\(error)): its log shows whether it has founded a cluster"
+                "the controller has not answered (\(error)): its log shows whether it has created a cluster"
             )
         }
     }

@@ -90,7 +90,7 @@ package struct ClusterSecret: Sendable, Codable {
     /// reason and a remedy.
     package func objection(toFounding controllers: [ClusterController], now: Date) -> String? {
         guard let founders = self.founders else {
-            return "its secret comes from a running cluster, and never founds an empty one: add --from with a backup, "
+            return "its secret comes from a running cluster, and never creates an empty one: add --from with a backup, "
                 + "or use a secret from 'holdfastd secret create'"
         }
         guard self.isNew(now: now) else {
@@ -99,7 +99,7 @@ package struct ClusterSecret: Sendable, Codable {
                 + "with a new directory, restart the controllers with its secret.json, and use its client.json"
         }
         guard Set(founders) != Set(controllers.map(\.address)) else { return nil }
-        return "its secret founds only a cluster of \(founders.joined(separator: ", ")): "
+        return "its secret creates only a cluster of \(founders.joined(separator: ", ")): "
             + "list exactly these in \"controllers\""
     }
 

@@ -148,7 +148,7 @@ package enum Enrolment {
         }
         guard own.address == list[0].address else {
             return .refuse(
-                reason: "only the first of the \"controllers\" founds a cluster: run this beside \(list[0].address)"
+                reason: "only the first of the \"controllers\" creates a cluster: run this beside \(list[0].address)"
             )
         }
         if let objection = own.objection, order == .newCluster { return .refuse(reason: objection) }
@@ -168,7 +168,7 @@ package enum Enrolment {
             if let objection = answer.objection, order == .newCluster {
                 return "\(other.address) refuses, because \(objection)"
             }
-            return answer.state == .empty ? nil : "\(other.address) is founding or joining a cluster"
+            return answer.state == .empty ? nil : "\(other.address) is creating or joining a cluster"
         }
         guard !obstacles.isEmpty else { return .found }
         return .wait(reason: "a new cluster needs all controllers: \(obstacles.joined(separator: "; "))")

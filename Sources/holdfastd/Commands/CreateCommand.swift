@@ -5,7 +5,7 @@ import HoldfastLeases
 struct CreateCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "create",
-        abstract: "Order empty controllers to found a cluster, or to restore one from a backup.",
+        abstract: "Order empty controllers to create a cluster, or to restore one from a backup.",
         discussion: """
             Start all controllers with the same secret and the same list of "controllers". Then run this command beside the first \
             one of that list, with its settings. The command returns when all have joined, and gives up after a minute.
@@ -41,7 +41,7 @@ struct CreateCommand: AsyncParsableCommand {
             throw ExitCode.failure
         }
         switch (members?.joined(separator: ", "), self.from) {
-        case (let members?, nil): print("founded a cluster of \(members)")
+        case (let members?, nil): print("created a cluster of \(members)")
         case (let members?, _):
             print("restored a cluster of \(members). It grants nothing until 'holdfast cluster open --wait TIME'")
         case (nil, nil) where self.tokens.tokensAbove > 0:

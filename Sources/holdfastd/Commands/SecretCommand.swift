@@ -18,7 +18,7 @@ struct SecretCommand: ParsableCommand {
             abstract: "Write secret.json for all controllers, and client.json for the administrator.",
             discussion: """
                 Start the controllers with this secret, and then run 'holdfastd create'. Without a backup, the secret can \
-                found only a cluster of exactly these addresses, and only within a day.
+                create only a cluster of exactly these addresses, and only within a day.
 
                 Each of the two files gives full control of the cluster. A repeated call changes nothing.
                 """
@@ -48,7 +48,7 @@ struct SecretCommand: ParsableCommand {
             commandName: "show",
             abstract: "Print the current secret from the data of a controller.",
             discussion: """
-                With this secret, empty controllers can join the cluster or restore a backup, but not found an empty \
+                With this secret, empty controllers can join the cluster or restore a backup, but not create an empty \
                 cluster. Use it after a change of the CA or of the administrators.
                 """
         )

@@ -53,7 +53,7 @@ import Testing
             says 1 'cannot read [.] as a file' holdfastd create --config 1.json --from .
             [ ! -e 1/identity ]
 
-            says 0 'founded a cluster' holdfastd create --config 1.json
+            says 0 'created a cluster' holdfastd create --config 1.json
             holdfast lease claim db --holder a --for 1h
             holdfast backup backup
             says 0 unchanged holdfastd create --config 1.json
