@@ -212,6 +212,8 @@ public struct LeaseStatus: Sendable, Hashable {
     /// The version of the session to which the lease belongs; see `LeaseResult.sessionVersion`. 0 if the lease is not
     /// in a session.
     var sessionVersion: Int64 = 0
+    /// Whether the lease was revoked, and becomes free when its holder has stopped or its time has passed.
+    package var isRevoking: Bool = false
     /// Whether the lease has the holder and the fencing token that the `CheckRequest` expects. If the request names
     /// neither, this is true for every held lease.
     public var matches = false
@@ -229,6 +231,7 @@ public struct LeaseStatus: Sendable, Hashable {
         self.value = json["value"]?.string
         self.cursor = cursor
         self.isPinned = json["pinned"]?.bool ?? false
+        self.isRevoking = json["revoking"]?.bool ?? false
         self.sessionVersion = json["session-version"]?.int ?? 0
         self.candidates = json["candidates"]?.int.flatMap { Int(exactly: $0) } ?? 0
         self.firstCandidates = (json["first-candidates"]?.array ?? []).map {

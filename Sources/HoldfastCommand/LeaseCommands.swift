@@ -407,7 +407,7 @@ extension LeaseStatus {
             "lease": .string(self.lease.name), "outcome": self.holder == nil ? "free" : "held",
             "holder": .text(self.holder), "instance": .text(self.instance), "token": .number(self.token),
             "expires-in-ms": .milliseconds(self.expiresIn), "pinned": .bool(self.isPinned),
-            "candidates": .int(Int64(self.candidates)),
+            "revoking": self.isRevoking ? true : nil, "candidates": .int(Int64(self.candidates)),
             "first-candidates": self.firstCandidates.isEmpty
                 ? nil
                 : .array(
@@ -422,7 +422,11 @@ extension LeaseStatus {
         ])
     }
 
-    fileprivate var remaining: String { self.isPinned ? "pinned" : self.expiresIn.map(seconds) ?? "" }
+    /// Describes when the lease expires. A pin does not protect a revoked lease.
+    fileprivate func remaining(suffix: String = "") -> String {
+        if self.isPinned, !self.isRevoking { return "pinned" }
+        return self.expiresIn.map { seconds($0) + suffix + (self.isRevoking ? ", revoked" : "") } ?? ""
+    }
 }
 
 struct Check: ClusterCommand {
@@ -465,7 +469,7 @@ struct Check: ClusterCommand {
             text =
                 "\(status.lease): \(isInStore ? "recorded holder" : "held by") \(holder)"
                 + (status.token.map { ", token \($0)" } ?? "")
-            if !status.remaining.isEmpty { text += ", \(status.remaining)\(status.isPinned ? "" : " left")" }
+            if case let remaining = status.remaining(suffix: " left"), !remaining.isEmpty { text += ", \(remaining)" }
             if status.candidates > 0 { text += ", \(status.candidates) waiting" }
             if let value = status.value { text += ", value \(value)" }
             for (index, candidate) in status.firstCandidates.enumerated() {
@@ -519,7 +523,7 @@ struct List: ClusterCommand {
         let rows = page.leases.map { status in
             [
                 status.lease.namespace, status.lease.name, status.holder ?? "-", status.token.map { "\($0)" } ?? "-",
-                status.remaining,
+                status.remaining(),
             ]
         }
         var text = Terminal.table(["NAMESPACE", "LEASE", "HOLDER", "TOKEN", "LEFT"], rows)

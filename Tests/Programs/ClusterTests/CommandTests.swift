@@ -122,6 +122,11 @@ import Testing
         #expect(wrong.status == 3)
         #expect(wrong.errors.contains("this holder does not have the lease"))
         #expect(try await cluster.holdfast("lease", "revoke", "db", "--holder", "a").status == 0)
+        _ = try await cluster.holdfast("lease", "claim", "requested", "--for", "1h")
+        #expect(try await cluster.holdfast("lease", "revoke", "requested").status == 0)
+        #expect(try await cluster.holdfast("lease", "check", "requested").output.contains(" left, revoked"))
+        #expect(try await cluster.holdfast("lease", "list", "--prefix", "requested").output.contains(", revoked"))
+        _ = try await cluster.holdfast("lease", "revoke", "requested", "--force")
         let history = try await cluster.holdfast("lease", "history", "db", "--format", "json")
         #expect(history.status == 0)
         let tenures = try JSONValue.parse(Array(history.output.utf8))["tenures"]?.array
