@@ -43,12 +43,13 @@ package struct AgentMetrics: Sendable {
     /// Serves the metrics, the health and the page of `agent`, if there is an address.
     package func serve(_ agent: any Supervised, name: String, logger: Logger) async throws {
         guard let address = self.address else { return }
-        let pages = MonitorPages(name: name, engine: agent.control.engine, metrics: self.registry) {
+        var pages = MonitorPages(name: name, engine: agent.control.engine, metrics: self.registry) {
             await agent.status($0)
         }
         if let plugins: ExternalWorkers = agent.control.plugins {
             _ = self.registry.add { Self.families(of: plugins.scheduledJobs) }
         }
+        pages.lists = { agent.lists($0) }
         pages.recordEvents()
         try await Monitor(pages: pages, address: address, logger: logger).start()
     }

@@ -15,6 +15,8 @@ struct MonitorPages: Sendable {
     let engine: Engine
     let metrics: MetricRegistry
     let health: @Sendable (EngineReport) async -> AgentHealth
+    /// Whether the overview shows this worker while it works; see `Supervised.lists`.
+    var lists: @Sendable (ManifoldReport) -> Bool = { _ in true }
     private let recentEvents = Locked<[String: [String]]>([:])
 
     private var wording: any EngineWording { self.engine.runner.wording }
@@ -68,8 +70,9 @@ struct MonitorPages: Sendable {
     }
 
     private func workers(focus: String?) async throws -> String {
-        let all = await self.engine.runner.labelledReport()
+        var all = await self.engine.runner.labelledReport()
         let health = await self.health(all)
+        all = all.hidingHealthy(Set(all.manifolds.filter { !self.lists($0) && $0.name != focus }.map(\.name)))
         var (report, explanation) = (all.withoutTexts.foldingPrefixes(except: focus), "")
         // Explain the state of the selected worker. Skip this if the name ends with a slash. Such a name is a prefix,
         // whose workers the overview normally folds into one row, and its page only unfolds that row.

@@ -174,6 +174,8 @@ def check_covering_lease():
     first, second = Host("first", stack), Host("second", stack)
     first.shows(0, "job +scheduled")
     second.expect("start job", 3)
+    page = first.page("/")[1]
+    assert "3 of 3 programs" in page and "3 of 3 ready" in page and "program-leases" not in page, page
     set_clock(1, 4)
     first.shows(0, "03:00 succeeded")
     wait_for("the metrics of the standby", lambda: second.metrics().get("last_success") == MIDNIGHT + DAY + 3 * 3600)
