@@ -2,18 +2,16 @@
 
 import glob
 import os
-import re
 import signal
 import subprocess
 import tempfile
-from pathlib import Path
 
 import psycopg
 import pytest
+from guides import code_block
 from waiting import wait_for
 
-RECIPES = (Path(__file__).parents[3] / "docs/leases/recipes.md").read_text()
-SCHEMA, SCHEDULER = (re.search(f"```{language}\n(.*?)```", RECIPES, re.DOTALL)[1] for language in ["sql", "python"])
+SCHEMA, SCHEDULER = (code_block("A Python scheduler with PostgreSQL", language) for language in ["sql", "python"])
 
 
 @pytest.fixture

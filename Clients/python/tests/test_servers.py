@@ -12,12 +12,12 @@ import textwrap
 from pathlib import Path
 
 import pytest
+from guides import code_block
 from waiting import wait_for
 
 import holdfast
 
-RECIPES = (Path(__file__).parents[3] / "docs/leases/recipes.md").read_text()
-_, FASTAPI, GUNICORN, PERIODIC, UNIT_TEST = re.findall("```python\n(.*?)```", RECIPES, re.DOTALL)
+FASTAPI, GUNICORN = code_block("A leader in FastAPI"), code_block("A leader in gunicorn")
 WSGI = "import holdfast\ndef app(request, respond):\n    respond('200 OK', [])\n    return []"
 UWSGI = "uwsgi_python3 --master --die-on-term --need-app --http-socket web --module website:app"
 CURL = ["curl", "-s", "--noproxy", "*", "--unix-socket", "web", "localhost"]
@@ -75,7 +75,7 @@ def test_one_worker_leads_and_releases_the_lease_when_it_ends(cluster, client, s
 
 
 def test_a_periodic_job_runs_once_even_if_its_first_host_has_finished(client):
-    exec(PERIODIC, recipe := {})
+    exec(code_block("A periodic job in Python"), recipe := {})
     reports = []
     for _ in range(3):
         with holdfast.Client() as host:
@@ -84,7 +84,7 @@ def test_a_periodic_job_runs_once_even_if_its_first_host_has_finished(client):
 
 
 def test_the_recipe_for_tests_passes(tmp_path):
-    (tmp_path / "test_own.py").write_text(UNIT_TEST)
+    (tmp_path / "test_own.py").write_text(code_block("Tests of your Python code"))
     subprocess.run([sys.executable, "-m", "pytest"], cwd=tmp_path, check=True)
 
 
