@@ -1,13 +1,19 @@
-"""Runs the Python scheduler in docs/leases/recipes.md with a real PostgreSQL."""
+"""Runs the recipes for schedulers and threads with the real libraries, and with a real PostgreSQL."""
 
 import glob
 import os
+import queue
 import signal
 import subprocess
 import tempfile
+import time
+from concurrent.futures import Future, ThreadPoolExecutor
+from datetime import UTC, datetime
 
 import psycopg
 import pytest
+from apscheduler.events import EVENT_JOB_EXECUTED
+from apscheduler.schedulers.blocking import BlockingScheduler
 from guides import code_block
 from waiting import wait_for
 
@@ -45,3 +51,26 @@ def test_one_of_three_schedulers_is_active_and_an_old_token_is_rejected(database
     assert tokens() == sorted(tokens())
     with pytest.raises(psycopg.errors.RaiseException, match="later holder"):
         database.execute("INSERT INTO jobs (token) VALUES (%s)", tokens()[:1])
+
+
+def test_interval_triggers_that_began_at_different_times_send_one_report_in_each_period(client, cleanup, monkeypatch):
+    period, reports, calls = 3, [], queue.Queue()
+    recipe = code_block("A periodic job in Python").replace("PERIOD = 3600", f"PERIOD = {period}")
+    first_period = time.time() // period + 1
+    # One host calls the job early in each period, and the other one late.
+    starts = [datetime.fromtimestamp((first_period + part) * period, UTC) for part in [0.05, 0.85]]
+    pool, add_job = cleanup.enter_context(ThreadPoolExecutor()), BlockingScheduler.add_job
+
+    def add_job_at_next_start(scheduler, *arguments, **options):
+        scheduler.add_listener(calls.put, EVENT_JOB_EXECUTED)
+        cleanup.callback(scheduler.shutdown)
+        add_job(scheduler, *arguments, **options, start_date=starts.pop())
+
+    monkeypatch.setattr(BlockingScheduler, "add_job", add_job_at_next_start)
+    for _ in range(2):
+        pool.submit(exec, recipe, {"print": lambda *line: reports.append(line)}).add_done_callback(Future.result)
+    for count in range(1, 20):
+        calls.get(timeout=60)
+        if count >= 4 and len(reports) >= 2:
+            break
+    assert 2 <= len(reports) <= time.time() // period - first_period + 1

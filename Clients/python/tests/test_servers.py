@@ -74,15 +74,6 @@ def test_one_worker_leads_and_releases_the_lease_when_it_ends(cluster, client, s
     assert re.search(f"{second}.*released", cluster.admin("lease", "history", "scheduler"))
 
 
-def test_a_periodic_job_runs_once_even_if_its_first_host_has_finished(client):
-    exec(code_block("A periodic job in Python"), recipe := {})
-    reports = []
-    for _ in range(3):
-        with holdfast.Client() as host:
-            recipe["hourly"](host, reports.append)
-    assert len(reports) == 1
-
-
 def test_the_recipe_for_tests_passes(tmp_path):
     (tmp_path / "test_own.py").write_text(code_block("Tests of your Python code"))
     subprocess.run([sys.executable, "-m", "pytest"], cwd=tmp_path, check=True)
