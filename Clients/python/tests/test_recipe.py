@@ -18,6 +18,12 @@ from guides import code_block
 from waiting import wait_for
 
 SCHEMA, SCHEDULER = (code_block("A Python scheduler with PostgreSQL", language) for language in ["sql", "python"])
+CELERY_APP = """
+import celery, datetime, os
+app = celery.Celery(broker="memory://")
+app.conf.beat_schedule = {"report": {"task": "report", "schedule": 3600}}
+app.now = lambda: datetime.datetime.now(datetime.UTC) + datetime.timedelta(minutes=int(os.environ["MINUTE"]))
+"""
 
 
 @pytest.fixture
@@ -74,3 +80,26 @@ def test_interval_triggers_that_began_at_different_times_send_one_report_in_each
         if count >= 4 and len(reports) >= 2:
             break
     assert 2 <= len(reports) <= time.time() // period - first_period + 1
+
+
+def test_celery_beat_neither_drops_nor_repeats_a_task_after_takeovers(client, cleanup, tmp_path):
+    heading = "Celery beat with one active instance"
+    command = code_block(heading, "sh").replace("/mnt/shared", str(tmp_path)).split() + ["--loglevel", "debug"]
+
+    def count_reports(host, minute):
+        """Runs beat with a clock that is `minute` minutes ahead, and kills it when no task is due."""
+        (directory := tmp_path / host).mkdir(exist_ok=True)
+        (directory / "tasks.py").write_text(CELERY_APP + code_block(heading))
+        environment = os.environ | {"MINUTE": str(minute)}
+        run = subprocess.Popen(command, cwd=directory, env=environment, stderr=subprocess.PIPE, text=True)
+        cleanup.callback(cleanup.enter_context(run).kill)
+        log = ""
+        while "beat: Waking up" not in log:
+            assert (line := run.stderr.readline()), log
+            log += line
+        run.kill()
+        return log.count("Sending due task report")
+
+    # The report is due after 60 minutes, and then not before minute 140.
+    tenures = [("one", 0), ("two", 40), ("one", 80), ("two", 110)]
+    assert [count_reports(host, minute) for host, minute in tenures] == [0, 0, 1, 0]
