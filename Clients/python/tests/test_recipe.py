@@ -1,11 +1,13 @@
 """Runs the recipes for schedulers and threads with the real libraries, and with a real PostgreSQL."""
 
+import asyncio
 import glob
 import os
 import queue
 import signal
 import subprocess
 import tempfile
+import threading
 import time
 from concurrent.futures import Future, ThreadPoolExecutor
 from datetime import UTC, datetime
@@ -16,6 +18,8 @@ from apscheduler.events import EVENT_JOB_EXECUTED
 from apscheduler.schedulers.blocking import BlockingScheduler
 from guides import code_block
 from waiting import wait_for
+
+import holdfast
 
 SCHEMA, SCHEDULER = (code_block("A Python scheduler with PostgreSQL", language) for language in ["sql", "python"])
 CELERY_APP = """
@@ -103,3 +107,24 @@ def test_celery_beat_neither_drops_nor_repeats_a_task_after_takeovers(client, cl
     # The report is due after 60 minutes, and then not before minute 140.
     tenures = [("one", 0), ("two", 40), ("one", 80), ("two", 110)]
     assert [count_reports(host, minute) for host, minute in tenures] == [0, 0, 1, 0]
+
+
+def test_a_thread_keeps_its_lease_after_its_task_is_cancelled(client, cleanup):
+    is_writing, may_finish = threading.Event(), threading.Event()
+    recipe = {"asyncio": asyncio, "holdfast": holdfast, "print": lambda *_: is_writing.set() or may_finish.wait()}
+    exec(code_block("Blocking code under asyncio", page="Clients/python/README.md"), recipe)
+    cleanup.callback(recipe["client"].close)
+
+    async def holder_after_timeout():
+        try:
+            with pytest.raises(TimeoutError):
+                async with asyncio.timeout(None) as timeout, asyncio.TaskGroup() as group:
+                    group.create_task(recipe["save"](["row"]))
+                    await asyncio.to_thread(is_writing.wait, 60)
+                    timeout.reschedule(0)
+            return client.status("db").holder
+        finally:
+            may_finish.set()
+
+    assert asyncio.run(holder_after_timeout()) is not None
+    assert client.status("db").holder is None
