@@ -91,6 +91,11 @@ func userProgram(_ name: String, in path: String, _ uses: Dependencies) -> Targe
     .executableTarget(name: name, dependencies: uses, path: path, packageAccess: false)
 }
 
+/// A library with the default settings of a user's package.
+func userLibrary(_ name: String, in path: String, _ uses: Dependencies) -> Target {
+    .target(name: name, dependencies: uses, path: path, packageAccess: false)
+}
+
 extension Target {
     func excluding(_ paths: String...) -> Target {
         self.exclude = paths
@@ -242,7 +247,7 @@ package.targets += [
     // Tests with real programs. They need only our programs, or also other programs, systemd, or Debian's tools.
     tests("Harness", in: "Programs", ["HoldfastMetricsClient", "holdfastd"]),
     tests("ClusterTests", in: "Programs", ["Harness", "HoldfastBusyHolder", "holdfast-hello"]),
-    tests("ProcessTests", in: "Programs", ["Harness"]),
+    tests("ProcessTests", in: "Programs", ["Harness", "HoldfastGuideCode"]),
     tests("SystemdTests", in: "Programs", ["Harness"]),
     tests("DebianTests", in: "Programs", ["Harness"]),
 
@@ -253,6 +258,7 @@ package.targets += [
     library("HoldfastPeerTesting", in: "Tests/Support/PeerTesting", ["HoldfastController"]),
     library("HoldfastFuzzTargets", in: "Tests/Support/FuzzTargets", ["HoldfastManifolds", nioEmbedded]),
     library("HoldfastSimulator", in: "Tests/Support/Simulator", ["HoldfastHolding", "HoldfastLeases"]),
+    userLibrary("HoldfastGuideCode", in: "Tests/Support/GuideCode", ["HoldfastLeadership"]),
     executable("holdfast-simulate", in: "\(executables)/simulate", ["HoldfastSimulator", argumentParser]),
     executable("holdfast-fuzz", in: "\(executables)/fuzz", ["HoldfastFuzzTargets"]),
     executable("holdfast-shop", in: "\(executables)/shop", ["EngineAgent"]),
@@ -325,10 +331,7 @@ if parts.contains("examples") {
     ]
     let plugins = ["Greeter": "", "FileInput": "FileInput/", "Average": "Average/", "Outputs": "Outputs/"].sorted(by: <)
     for (name, folder) in plugins {
-        let path = "Examples/PluginTemplate/\(folder)Sources"
-        package.targets.append(
-            .target(name: name, dependencies: ["DependencyEngine"], path: path, packageAccess: false)
-        )
+        package.targets.append(userLibrary(name, in: "Examples/PluginTemplate/\(folder)Sources", ["DependencyEngine"]))
     }
     let uses: Dependencies = ["EngineAgent", "HoldfastLeadership"] + plugins.map { .target(name: $0.key) }
     package.targets += [

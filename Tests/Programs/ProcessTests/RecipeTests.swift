@@ -4,22 +4,7 @@ import HoldfastTestSupport
 import Testing
 
 @testable import Harness
-
-func runScheduler(client: LeaseClient, address: String) async throws {
-    let election = Election("scheduler", client: client, as: Contender(for: .seconds(15), value: address))
-    try await election.run { lease in
-        while true {
-            print("scheduling with token \(lease.token)")
-            try await Task.sleep(for: .seconds(10))
-        }
-    } onEvent: { event in
-        switch event {
-        case .startedLeading: print("this program leads")
-        case .stoppedLeading(let reason): print("this program no longer leads: \(reason)")
-        case .leader(let status): print("the leader's address is \(status.value ?? "unknown")")
-        }
-    }
-}
+@testable import HoldfastGuideCode
 
 /// Runs the code blocks in `docs/leases/recipes.md`.
 @Suite(.slow, .serialized, .timeLimit(.minutes(5))) struct RecipeTests {
@@ -152,7 +137,7 @@ func runScheduler(client: LeaseClient, address: String) async throws {
     func swiftProgram() async throws {
         try await Shell.with { shell in
             let recipe = try shell.codeBlock("A Swift program that leads", in: "leases/recipes")
-            #expect(try String(contentsOfFile: #filePath, encoding: .utf8).contains(recipe))
+            #expect(try Project.text("Tests/Support/GuideCode/Client.swift").contains(recipe))
             let program = Task { [client = shell.client] in try await runScheduler(client: client, address: "host:1") }
             try await eventually { try await shell.client.check("scheduler", timeout: .seconds(60)).value == "host:1" }
             program.cancel()
