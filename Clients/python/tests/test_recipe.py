@@ -25,7 +25,7 @@ SCHEMA, SCHEDULER = (code_block("A Python scheduler with PostgreSQL", language) 
 CELERY_APP = """
 import celery, datetime, os
 app = celery.Celery(broker="memory://")
-app.conf.beat_schedule = {"report": {"task": "report", "schedule": 3600}}
+app.conf.beat_schedule = {name: {"task": name, "schedule": 3600} for name in ["report-a", "report-b"]}
 app.now = lambda: datetime.datetime.now(datetime.UTC) + datetime.timedelta(minutes=int(os.environ["MINUTE"]))
 """
 
@@ -104,9 +104,9 @@ def test_celery_beat_neither_drops_nor_repeats_a_task_after_takeovers(client, cl
         run.kill()
         return log.count("Sending due task report")
 
-    # The report is due after 60 minutes, and then not before minute 140.
+    # The reports are due at minute 60, and then not before minute 140. By default, Celery saves only the first one.
     tenures = [("one", 0), ("two", 40), ("one", 80), ("two", 110)]
-    assert [count_reports(host, minute) for host, minute in tenures] == [0, 0, 1, 0]
+    assert [count_reports(host, minute) for host, minute in tenures] == [0, 0, 2, 0]
 
 
 def test_a_thread_keeps_its_lease_after_its_task_is_cancelled(client, cleanup):
