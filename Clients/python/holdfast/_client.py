@@ -57,10 +57,10 @@ class BaseClient:
     def _pause_of_election(self, error: Exception, lease: Lease | None) -> float:
         """Returns the seconds until an election continues. Raises `error` if it ends the election."""
         if lease and lease.lost.is_inherited:
-            raise ClosedError("this election has begun in the parent process") from error
+            raise ClosedError("this election was started in the parent process") from error
         if lease and lease._error and not lease._is_released:
             if error is not lease._error:
-                log(logging.WARNING, "the work has ended with %r after the loss of the lease %s", error, lease.name)
+                log(logging.WARNING, "the work raised %r after the loss of the lease %s", error, lease.name)
             return 0
         # A token that has worked before may be replaced in the file soon.
         if not lease and isinstance(error, LoginError) and self._state.controllers.current:
@@ -79,30 +79,30 @@ class Client(BaseClient):
         self.close()
 
     def close(self) -> None:
-        """Ends all waits and elections, and reports all leases as lost. Each is released when its work has ended.
+        """Cancels all waits and elections, and reports all leases as lost. Each is released when its work has stopped.
 
         Waits up to two seconds for the releases of other threads. Any thread and any signal handler can call this.
         """
         wait_for_all(self._close())
 
     def lease(self, name: str, **options: Unpack[LeaseOptions]) -> Lock:
-        """Returns a lock. Its `with` block waits for the lease, and holds it until the block has ended.
+        """Returns a lock. Its `with` block waits for the lease, and holds it until the block exits.
 
-        The block must stop by itself if the lease is lost; see `Lease`. It then ends with `LeaseLostError`.
+        The block must stop by itself if the lease is lost; see `Lease`. It then raises `LeaseLostError`.
         After `timeout`, the block does not run, and the error is `LeaseHeldError` or `UnavailableError`.
         Without `timeout`, a block inside another one for the same lease raises `RuntimeError`.
         """
         return Lock(lambda: self._state, Claim(name, options))
 
     def claim(self, name: str, **options: Unpack[LeaseOptions]) -> int | None:
-        """Takes a lease for `duration`, even if the program ends. Returns its token, or None if it has a holder."""
+        """Takes a lease for `duration`, even if the program exits. Returns its token, or None if it is held."""
         lock = self.lease(name, **_for_claim(options))
         return lock._keep_until_expiry() if lock.acquire("timeout" in options) else None
 
     def elect(self, name: str, lead: Callable[[Lease], T], **options: Unpack[LeaseOptions]) -> T:
         """Calls `lead` whenever this program becomes the leader.
 
-        A revoke, or a request for a handover, counts as a loss at once.
+        A revocation, or a request for a handover, counts as a loss at once.
         If `lead` returns or fails after a loss, the program becomes a candidate again.
         Otherwise the program resigns, and this method passes on the result or the error of `lead`.
         """
@@ -124,7 +124,7 @@ class Client(BaseClient):
         return _result(self._state.status(texts(lease=name, namespace=namespace), None, timeout))
 
     def follow(self, name: str, *, namespace: str = "lease") -> Iterator[LeaseStatus]:
-        """Yields who holds a lease, now and after each change. Outages do not end it. It can skip short tenures."""
+        """Yields who holds a lease, now and after each change. It survives outages. It can skip short tenures."""
         status = None
         while True:
             status = _result(self._state.status(texts(lease=name, namespace=namespace), status, None))
@@ -156,7 +156,7 @@ class AsyncClient(BaseClient):
                 await acquisition.ended.wait_async(limit - now())
 
     def lease(self, name: str, **options: Unpack[LeaseOptions]) -> AsyncLock:
-        """Like `Client.lease`. If the lease is lost, the block is cancelled and ends with `LeaseLostError`."""
+        """Like `Client.lease`. If the lease is lost, the block is cancelled and raises `LeaseLostError`."""
         return AsyncLock(lambda: self._state, Claim(name, options))
 
     async def claim(self, name: str, **options: Unpack[LeaseOptions]) -> int | None:

@@ -141,7 +141,7 @@ class Connection:
     ) -> JSON:
         """Calls a method of the API. After a plain `UnavailableError`, the outcome is unknown."""
         if not self.is_usable:
-            raise TryAgainError(f"the connection to {self.address} has ended")
+            raise TryAgainError(f"the connection to {self.address} was closed")
         limit = {"timeout-ms": round(timeout * 1000)} if facade == "Lease" else {}
         request = {"type": facade, "version": 1, "request": method, "params": parameters | limit}
         is_urgent = facade == "Lease" and method not in POLLS and not may_wait
@@ -298,7 +298,7 @@ class Connection:
                     self._detector.responded(self._last_response)
                     self._set_detector_timer()
             except Exception as error:
-                log(logging.DEBUG, "the connection to %s has ended: %r", self.address, error)
+                log(logging.DEBUG, "the connection to %s was closed: %r", self.address, error)
                 if isinstance(error, aiohttp.ClientConnectorCertificateError):
                     self.ready.set_result(NotTrustedError(f'{error}: check "ca-certificate" in the configuration'))
                 elif isinstance(error, LoginError):

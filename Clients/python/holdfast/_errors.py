@@ -19,7 +19,7 @@ class UnavailableError(HoldfastError):
 
 
 class LeaseHeldError(HoldfastError):
-    """Another holder still had the lease when the time-out passed."""
+    """Another holder still had the lease after the timeout."""
 
 
 class LeaseLostError(HoldfastError):

@@ -21,11 +21,11 @@ class LeaseOptions(TypedDict, total=False):
     holder: str
     """The name that others see. For the user `app`, it must be `app`, or begin with `app/`."""
     value: str
-    """A text that others can read during the tenure, such as an address."""
+    """A string that others can read during the tenure, such as an address."""
     priority: int
     """From 0 to 100. The waiting program with the highest priority is next."""
     hand_over: bool
-    """Whether a holder with a lower priority must give up the lease."""
+    """Whether a holder with a lower priority must release the lease."""
     slots: int
     """How many holders there can be at once, from 1 to 64. All must use the same number."""
     namespace: str
@@ -47,7 +47,7 @@ class Lease:
     name: str
     holder: str
     token: int
-    """The fencing token. The resource that the lease protects should reject tokens below the largest that it knows."""
+    """The fencing token. The resource that the lease protects should reject tokens below the largest that it has seen."""
     lost: Flag
     """A `threading.Event` that is set when the program must stop using the lease, and at its release."""
     requested: Flag
@@ -70,7 +70,7 @@ class Lease:
 
     @property
     def remaining(self) -> float:
-        """The seconds until the safe time ends. Use it as the time-out of blocking calls."""
+        """The seconds until the safe time ends. Use it as the timeout of blocking calls."""
         return 0 if self.lost.is_inherited or self._is_released else max(self._safe_until - now(), 0)
 
     @property
@@ -106,7 +106,7 @@ class Lease:
 
     @property
     def _expiry_reason(self) -> str:
-        cause = f", because the log-in failed: {error}" if (error := self._login_error) else ""
+        cause = f", because the login failed: {error}" if (error := self._login_error) else ""
         return self._revoke_reason or f"it could not be extended in time{cause}"
 
     @property

@@ -110,7 +110,7 @@ class BaseLock:
         if not (user := self._holder()):
             return
         if user.acquisition.is_in_block:
-            raise RuntimeError("a `with` block holds this lock, and releases it at its end")
+            raise RuntimeError("a `with` block holds this lock, and releases it when the block exits")
         if caller in self._refused:
             raise RuntimeError("your last `acquire` has failed, so another caller holds this lock: do not release it")
 

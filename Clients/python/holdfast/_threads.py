@@ -216,7 +216,7 @@ class Outcome(Flag, Generic[T]):
     def get(self) -> T:
         """Returns the value or raises the error. The flag must be set."""
         if self.is_inherited:
-            raise ClosedError("this call has begun in the parent process")
+            raise ClosedError("this call was started in the parent process")
         if isinstance(self._value, BaseException):
             raise self._value
         return self._value

@@ -94,7 +94,7 @@ def test_a_holder_reads_its_new_token(cluster, name, tmp_path):
 def test_a_holder_whose_token_has_ended_names_the_failed_log_in(cluster, name, tmp_path):
     cluster.admin("account", "add", "ended", "--role", "user", "--save", tmp_path / "file")
     with (
-        pytest.raises(holdfast.LeaseLostError, match="could not be extended in time, because the log-in failed"),
+        pytest.raises(holdfast.LeaseLostError, match="could not be extended in time, because the login failed"),
         holdfast.Client(tmp_path / "file").lease(name, duration=10) as lease,
     ):
         cluster.admin("account", "rotate", "ended", "--save", tmp_path / "new")
@@ -107,9 +107,9 @@ def test_a_holder_forgets_a_failed_log_in_when_it_has_read_its_new_token(cluster
     cluster.admin("account", "add", "late", "--role", "user", "--save", tmp_path / "file")
     with holdfast.Client(tmp_path / "file").lease(name) as lease:
         cluster.admin("account", "rotate", "late", "--save", tmp_path / "new")
-        wait_for("a log-in fails", lambda: "log-in" in lease._expiry_reason)
+        wait_for("a login fails", lambda: "login" in lease._expiry_reason)
         (tmp_path / "new").replace(tmp_path / "file")
-        wait_for("the lease is extended", lambda: "log-in" not in lease._expiry_reason)
+        wait_for("the lease is extended", lambda: "login" not in lease._expiry_reason)
 
 
 def test_a_waiting_lock_continues_while_its_token_is_replaced(cluster, name, tmp_path, caplog):
@@ -121,7 +121,7 @@ def test_a_waiting_lock_continues_while_its_token_is_replaced(cluster, name, tmp
             waiting = pool.submit(lock.acquire, timeout=60)
             wait_for("the lock waits", lambda: "is held by" in caplog.text)
             cluster.admin("account", "rotate", "standby", "--save", tmp_path / "new")
-            wait_for("a log-in fails", lambda: "check the account, the token" in caplog.text)
+            wait_for("a login fails", lambda: "check the account, the token" in caplog.text)
             (tmp_path / "new").replace(tmp_path / "file")
         assert waiting.result()
     lock.release()
