@@ -3,12 +3,12 @@ info:
   title: Holdfast
   version: 1.0.0-rc.3
   description: |
-    Leases over plain HTTPS. Each controller serves the whole API. Trust the cluster's authority, `ca.pem`.
+    Leases over plain HTTPS. Each controller serves the whole API. Trust the cluster's CA, `ca.pem`.
 
     Only the response to a claim or an extension permits work. Stop it at *time of the request + 0.99 × `expires-in-ms` − 250 ms*,
     unless you have extended the lease. Read `docs/leases/api.md` before you hold leases with a generated client.
 
-    Lengths of texts are limited in bytes of UTF-8. A field with the value `null` counts as missing. Responses can get further fields.
+    Lengths of strings are limited in bytes of UTF-8. A field with the value `null` counts as missing. Responses can get further fields.
     Any request can also get status 405 or 431, for a wrong method or too large headers.
 servers:
   - url: /
@@ -113,7 +113,7 @@ paths:
       operationId: revoke
       summary: Release a lease, or withdraw a candidacy
       description: >-
-        Only operators can omit `holder`. The lease then ends when its granted time has passed.
+        Only operators can omit `holder`. The lease then expires when its granted time has passed.
         The same happens if `instance` lacks its private part.
       requestBody:
         required: true
@@ -130,13 +130,13 @@ paths:
                 holder: {$ref: "#/components/schemas/OptionalName"}
                 instance: {$ref: "#/components/schemas/Instance"}
                 token: {$ref: "#/components/schemas/Token"}
-                force: {type: [boolean, "null"], description: "End the lease now, although its holder may still use it."}
+                force: {type: [boolean, "null"], description: "Free the lease now, although its holder may still use it."}
                 operation-id: {$ref: "#/components/schemas/OperationID"}
                 not-after-ms: {$ref: "#/components/schemas/NotAfter"}
                 timeout-ms: {$ref: "#/components/schemas/Timeout"}
       responses:
         "200":
-          description: The lease was revoked.
+          description: The lease was released or revoked.
           content: {application/json: {schema: {$ref: "#/components/schemas/Result"}}}
         "409":
           description: This holder does not have the lease.
@@ -300,9 +300,9 @@ paths:
       operationId: wait
       summary: Wait for a lease
       description: >-
-        Ends with `free` when the lease is free. With `holder`, it also ends with `granted` when this candidate has the lease.
-        With `token` instead, it also ends with `changed` when a later tenure has begun.
-        Add `revoking` to the token to get `changed` also after an ordinary revoke or a request for a hand-over.
+        Returns `free` when the lease is free. With `holder`, it also returns `granted` when this candidate has the lease.
+        With `token` instead, it also returns `changed` when a later tenure has begun.
+        Add `revoking` to the token to get `changed` also after an ordinary revocation or a request for a handover.
         No outcome permits work: only a following claim or extension gives a safe time.
       requestBody:
         required: true
@@ -326,7 +326,7 @@ paths:
           description: The event has happened.
           content: {application/json: {schema: {$ref: "#/components/schemas/Wait"}}}
         "409":
-          description: The time-out has passed, or a controller was added during a wait with a holder or a token. The outcome is `held`.
+          description: The timeout has passed, or a controller was added during a wait with a holder or a token. The outcome is `held`.
           content: {application/json: {schema: {$ref: "#/components/schemas/Wait"}}}
         "400": {$ref: "#/components/responses/Invalid"}
         "401": {$ref: "#/components/responses/Unauthorized"}
@@ -392,7 +392,7 @@ paths:
                 timeout-ms: {$ref: "#/components/schemas/LongTimeout"}
       responses:
         "200":
-          description: The changes. There are none after a time-out.
+          description: The changes. There are none after a timeout.
           content: {application/json: {schema: {$ref: "#/components/schemas/Changes"}}}
         "400": {$ref: "#/components/responses/Invalid"}
         "401": {$ref: "#/components/responses/Unauthorized"}
@@ -439,7 +439,7 @@ paths:
       summary: Read the state of the cluster
       responses:
         "200":
-          description: The cluster as this controller knows it.
+          description: This controller's view of the cluster.
           content: {application/json: {schema: {$ref: "#/components/schemas/Status"}}}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -480,7 +480,7 @@ components:
       content: {application/json: {schema: {$ref: "#/components/schemas/Result"}}}
 
   schemas:
-    # Fields of requests. Texts contain no control characters.
+    # Fields of requests. Strings contain no control characters.
     Prefix: {type: [string, "null"], maxLength: 512, pattern: '^[^\x00-\x1f\x7f-\x9f]*$'}
     OptionalName: {type: [string, "null"], minLength: 1, maxLength: 512, pattern: '^[^\x00-\x1f\x7f-\x9f]*$'}
     Name: {type: string, minLength: 1, maxLength: 512, pattern: '^[^\x00-\x1f\x7f-\x9f]*$'}
@@ -496,12 +496,12 @@ components:
     Instance:
       $ref: "#/components/schemas/OptionalName"
       description: >-
-        A new random text for each tenure. Without one, all programs with the same holder share the lease. Requires `holder`.
+        A new random string for each tenure. Without one, all programs with the same holder share the lease. Requires `holder`.
         An instance of the form `SHOWN.PRIVATE` has a private part of 32 characters, which the cluster never shows, and which a release needs.
         `SHOWN` is `@` and the first 12 characters of the private part's SHA-256 hash in base64url.
     Value:
       $ref: "#/components/schemas/OptionalName"
-      description: A text that others can read. Only the first claim of a tenure sets it. Later ones with another value get the reason `value-unchanged`.
+      description: A string that others can read. Only the first claim of a tenure sets it. Later ones with another value get the reason `value-unchanged`.
     Token: {type: [integer, "null"], format: int64, minimum: 1, maximum: 9007199254740991, description: The fencing token of a tenure.}
     OperationID:
       type: [string, "null"]
@@ -644,7 +644,7 @@ components:
                   start-ms: {$ref: "#/components/schemas/Number"}
                   end-ms: {$ref: "#/components/schemas/Number"}
                   reason: {type: string, enum: [expired, revoked]}
-                  released: {type: boolean, description: The holder gave the lease up by itself.}
+                  released: {type: boolean, description: The holder released the lease.}
         incomplete: {type: boolean, description: Earlier tenures may be missing.}
     Controller:
       type: object
