@@ -448,7 +448,7 @@ paths:
 components:
   securitySchemes:
     bearer: {type: http, scheme: bearer, description: The token of an account. No other account may have the same token.}
-    basic: {type: http, scheme: basic, description: The name of an account and its token.}
+    basic: {type: http, scheme: basic, description: The name of an account and its token. Required if several accounts have the same token.}
 
   responses:
     Invalid:
