@@ -47,7 +47,7 @@ class Lease:
     name: str
     holder: str
     token: int
-    """The fencing token. The resource that the lease protects should reject tokens below the largest that it has seen."""
+    """The fencing token. The resource that the lease protects should reject tokens below the largest so far."""
     lost: Flag
     """A `threading.Event` that is set when the program must stop using the lease, and at its release."""
     requested: Flag
