@@ -233,9 +233,14 @@ package.targets += [
     tests("SimulatorTests", ["HoldfastSimulator"]),
     tests("FuzzingTests", ["HoldfastFuzzTargets"]).excluding("Corpus"),
 
-    // Tests of modules, which need threads and sockets. The guides' code is separate, because it uses everyday names.
+    // Tests of modules, which need threads and sockets. The guides' code is compiled as a user's module.
     tests("DependencyEngineTests", engineTests + ["HoldfastEngineProcess"]),
-    tests("DocumentationTests", engineTests),
+    .testTarget(
+        name: "DocumentationTests",
+        dependencies: ["HoldfastTestSupport"] + engineTests,
+        path: "Tests/Unit/DocumentationTests",
+        packageAccess: false
+    ),
     tests("SupervisionTests", ["DependencyEngineTesting", "EngineAgent"]),
     tests("ControllerTests", ["EnginePlugins", "HoldfastPeerTesting", nioEmbedded]),
     tests("ManifoldTests", ["DependencyEngineTesting", "HoldfastMetricsClient", "HoldfastPeerTesting", "holdfastd"]),

@@ -1,6 +1,7 @@
 import Foundation
-import HoldfastTestSupport
 import Testing
+
+@testable import HoldfastTestSupport
 
 /// Checks the code blocks in the articles of the documentation. Each Swift block must be a copy of lines in a compiled
 /// file. Each text block must be a copy of lines in a test.
@@ -63,7 +64,7 @@ private func lines(of file: URL) throws -> [String] {
     )
 }
 
-/// An article of the documentation, which is a Markdown file in `Sources`.
+/// An article of the documentation, which is a Markdown file in `Sources` or `docs/leases`.
 struct Article: CustomTestStringConvertible, Sendable {
     struct Block {
         /// The line number of the block's first line in the article, starting at 1.
@@ -76,7 +77,7 @@ struct Article: CustomTestStringConvertible, Sendable {
     var testDescription: String { self.name }
 
     static func all() throws -> [Article] {
-        try files(below: "Sources", suffix: ".md").map { file in
+        try ["Sources", "docs/leases"].flatMap { try files(below: $0, suffix: ".md") }.map { file in
             Article(name: file.lastPathComponent, lines: try DocumentationTests.lines(of: file))
         }
     }
@@ -105,7 +106,7 @@ struct CompiledFile {
     var lines: [String]
 
     static func all() throws -> [CompiledFile] {
-        let found = try ["Examples", "Tests/Unit/DocumentationTests"].flatMap {
+        let found = try ["Examples", "Tests/Support/GuideCode", "Tests/Unit/DocumentationTests"].flatMap {
             try files(below: $0, suffix: ".swift")
         }
         return try found.map { file in
