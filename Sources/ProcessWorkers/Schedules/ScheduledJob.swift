@@ -17,8 +17,6 @@ package final class ScheduledJob: Equatable, Sendable {
         var requests: [Request]?
         /// Why the worker's latest attempt to use the record has failed.
         var problem: String?
-        /// The latest result in the log.
-        var logged: JobRecord.Run?
         /// Whether a read for the metrics is in progress.
         var isReading: Bool = false
     }
@@ -36,6 +34,7 @@ package final class ScheduledJob: Equatable, Sendable {
         package let next: UnixSeconds?
     }
 
+    let name: String
     package let rule: JobRule
     package let recordName: String
     /// Identifies the record among all hosts.
@@ -58,7 +57,7 @@ package final class ScheduledJob: Equatable, Sendable {
     ) {
         let host: String = ProcessInfo.processInfo.hostName.cut(to: 63)
         self.rule = JobRule(schedule: schedule, zone: zone, isShared: lease != nil, host: host, loadedAt: Self.now)
-        self.recordName = Self.recordName(of: name, lease: lease)
+        (self.name, self.recordName) = (name, Self.recordName(of: name, lease: lease))
         self.recordLabel = lease == nil ? "\(name)@\(host)" : self.recordName
         (self.state, self.store) = (previous?.state ?? Locked(State()), store)
         self.wakeUps = previous?.wakeUps ?? Watched.make(0)

@@ -89,22 +89,14 @@ struct ScheduledWorker: ReportingWorker, GuardedWorker {
         do { stored = try await self.job.store().readRecord(self.job.recordName) } catch {
             throw ProgramError(description: "\(Self.unreadable): \(error.readableText)")
         }
-        return (self.step(after: stored?.text), stored?.version)
-    }
-
-    private func step(after text: String?) -> JobRule.Step {
-        let (step, last): (JobRule.Step, JobRecord.Run?) = self.job.state.withLock { state in
+        return self.job.state.withLock { state in
             let now: UnixSeconds = ScheduledJob.now
-            state.memory.see(text, now: now)
-            let step: JobRule.Step = self.job.rule.step(
-                state.memory,
-                isRequested: state.requests?.isEmpty == false,
-                now: now
+            state.memory.see(stored?.text, now: now)
+            return (
+                self.job.rule.step(state.memory, isRequested: state.requests?.isEmpty == false, now: now),
+                stored?.version
             )
-            return (step, state.memory.record.flatMap { $0.running == nil ? $0.last : nil })
         }
-        if let last { self.log(last) }
-        return step
     }
 
     /// Takes the job's own lease if it has one, and follows the rule until nothing is due.
@@ -149,7 +141,9 @@ struct ScheduledWorker: ReportingWorker, GuardedWorker {
                     if record.running != nil, let input: String = await self.program.missingInput?() {
                         throw ProgramError(description: "it waits for \(input)")
                     }
+                    let previous: JobRecord.Run? = self.job.state.withLock { $0.memory.record?.last }
                     try await self.write(record, replacing: version)
+                    if let last: JobRecord.Run = record.last, last != previous { self.log(last) }
                 }
             } catch {
                 guard !mustEnd, backoff.failures < Self.mostAttempts else { throw error }
@@ -172,18 +166,16 @@ struct ScheduledWorker: ReportingWorker, GuardedWorker {
 
     private func setProblem(_ problem: String?) {
         guard self.job.state.withLock({ exchange(&$0.problem, with: problem) }) != problem, let problem else { return }
-        Logger.current.warning("cannot follow its schedule: \(problem)")
+        Logger.current.warning("\(self.job.name) cannot follow its schedule: \(problem)")
     }
 
-    /// Logs each result once, also that of another host.
     private func log(_ run: JobRecord.Run, detail: String? = nil) {
-        guard self.job.state.withLock({ exchange(&$0.logged, with: run) }) != run else { return }
         guard run.result != JobRecord.Run.succeeded else {
-            return Logger.current.info("the run of \(run.text)", metadata: ["event": "finished"])
+            return Logger.current.info("\(self.job.name): the run of \(run.text)", metadata: ["event": "finished"])
         }
         let success: String = self.job.state.withLock { $0.memory.record?.success?.localText } ?? "never"
         Logger.current.error(
-            "the run of \(run.text) (last success: \(success))\(detail.map { ": \($0)" } ?? "")",
+            "\(self.job.name): the run of \(run.text) (last success: \(success))\(detail.map { ": \($0)" } ?? "")",
             metadata: ["event": "failed"]
         )
     }
@@ -195,7 +187,7 @@ struct ScheduledWorker: ReportingWorker, GuardedWorker {
         self.setProblem(nil)
         let requests: [ScheduledJob.Request] = self.job.takeRequests()
         var (run, detail): (JobRecord.Run, String?) = (run, nil)
-        Logger.current.info("the run of \(run.time.localText) begins", metadata: ["event": "started"])
+        Logger.current.info("\(self.job.name): the run of \(run.time.localText) begins", metadata: ["event": "started"])
         do { (run.result, detail) = try await self.runProcess(at: run.time, context) } catch {
             let wasStopped: Bool = error is CancellationError || Permits.current.all.contains(where: \.isLost)
             (run.result, detail) = (wasStopped ? JobRecord.Run.interrupted : "cannot start", error.readableText)
