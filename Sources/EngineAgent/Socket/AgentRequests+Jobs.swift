@@ -42,9 +42,7 @@ extension AgentRequests {
         defer { job.withdraw(request) }
         async let _: Void = {
             try await EngineClock.real.sleep(for: Self.patience)
-            notify(
-                "waiting for \(name): \(job.isPending(request) ? "its lease or an earlier run delays it" : "it runs")"
-            )
+            notify("waiting for \(name): \(KnownSecrets.hide(in: job.progress(of: request)))")
         }()
         let problem: String? = try await request.valueUnlessCancelled()
         return ChangeOutcome(succeeded: problem == nil, text: KnownSecrets.hide(in: "\(name) \(problem ?? "is done")"))
@@ -84,7 +82,7 @@ extension AgentRequests {
 extension ManifoldReport {
     fileprivate mutating func add(_ status: ScheduledJob.Status) {
         let problem: String? = status.problem.map(KnownSecrets.hide)
-        self.details = status.details.merging(self.details ?? [:]) { $1 }
+        self.details = status.details.mapValues(KnownSecrets.hide).merging(self.details ?? [:]) { $1 }
         guard self.state == .ready else {
             return self.reason = [self.reason, problem].compactMap(\.self).joined(separator: "; ")
         }

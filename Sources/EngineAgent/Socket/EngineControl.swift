@@ -4,6 +4,7 @@ import FoundationEssentials
 import HoldfastProcesses
 import HoldfastUtilities
 import HoldfastWire
+import ProcessWorkers
 
 /// Executes the `engine` commands inside the agent. Thread-safe.
 package struct EngineControl: Sendable {
@@ -98,7 +99,10 @@ package struct EngineControl: Sendable {
         case .report: return try await self.engine.detailedReport(within: .seconds(1)).encoded
         case .plugins: return try await self.pluginReport().encoded
         case .why:
-            let explanation = try await self.engine.runner.labelled(self.engine.why(name))
+            var explanation = try await self.engine.runner.labelled(self.engine.why(name))
+            if explanation.state == .ready, let job: ScheduledJob = self.plugins?.scheduledJobs[explanation.name] {
+                explanation.reason = KnownSecrets.hide(in: job.status.text)
+            }
             let crash = self.faults?.lastCrash(of: explanation).map { "\n\($0)" } ?? ""
             let text = await self.engine.runner.text(of: explanation) + crash
             return try answer("explanation", self.wording.json(of: explanation), text: text)

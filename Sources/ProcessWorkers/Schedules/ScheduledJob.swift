@@ -17,6 +17,10 @@ package final class ScheduledJob: Equatable, Sendable {
         var requests: [Request]?
         /// Why the worker's latest attempt to use the record has failed.
         var problem: String?
+        /// What the worker waits for before it can use the record, such as the job's lease.
+        var wait: String?
+        /// The id of this agent's latest run that has ended, and the explanation of its result.
+        var ended: (id: Int, detail: String?)?
         /// Whether a read for the metrics is in progress.
         var isReading: Bool = false
     }
@@ -25,6 +29,11 @@ package final class ScheduledJob: Equatable, Sendable {
     package struct Status: Sendable {
         package var details: [String: String] = [:]
         package var problem: String?
+
+        /// All of this in one line.
+        package var text: String {
+            (self.details.map { "\($0) \($1)" }.sorted() + [self.problem].compactMap(\.self)).joined(separator: "; ")
+        }
     }
 
     /// The values of the metrics. The time of a failure is later than that of the last success, or else 0.
@@ -79,9 +88,12 @@ package final class ScheduledJob: Equatable, Sendable {
         return request
     }
 
-    /// Whether the run for this request has not begun.
-    package func isPending(_ request: Request) -> Bool {
-        self.state.withLock { $0.requests?.contains { $0 === request } == true }
+    /// Says why a request has no answer yet.
+    package func progress(of request: Request) -> String {
+        self.state.withLock { state in
+            guard state.requests?.contains(where: { $0 === request }) == true else { return "it runs" }
+            return "it waits for \(state.wait ?? "an earlier run, or for its record")"
+        }
     }
 
     /// Has no effect if the run has begun.
@@ -114,21 +126,25 @@ package final class ScheduledJob: Equatable, Sendable {
     }
 
     /// Describes the job by the latest record that this agent has seen.
-    var status: Status {
+    package var status: Status {
         let (state, now): (State, UnixSeconds) = (self.state.withLock { $0 }, Self.now)
-        let (record, next): (JobRecord?, UnixSeconds?) = (
-            state.memory.record, self.rule.nextTime(state.memory, now: now)
-        )
+        let next: UnixSeconds? = self.rule.nextTime(state.memory, now: now)
+        var record: JobRecord? = state.memory.record
+        // During an outage, this agent knows the result of its run before the record does.
+        if let own: JobRecord.Run = state.memory.ownRun, own.id == state.ended?.id, own.id == record?.running?.id {
+            record = record?.ending(own)
+        }
         var status: Status = .init(problem: state.problem ?? self.rule.obstacle(state.memory, now: now))
         status.details["next-run"] = next?.localText
         status.details["running"] = record?.running.map { "\($0.time.localText) on \($0.host)" }
         status.details["last-run"] = record?.last?.text
-        guard status.problem == nil, let record else { return status }
-        if let last: JobRecord.Run = record.last, last.result != JobRecord.Run.succeeded {
-            status.details["last-success"] = record.success?.localText ?? "never"
-            status.problem = "its last run has not succeeded"
-        } else if record.running == nil, let next, next < now - 60 {
-            status.problem = "it is overdue"
+        if record?.running == nil { status.details["waits-for"] = state.wait }
+        if let last: JobRecord.Run = record?.last, last.result != JobRecord.Run.succeeded {
+            let detail: String? = last.id == state.ended?.id ? state.ended?.detail : nil
+            status.details["last-success"] = record?.success?.localText ?? "never"
+            status.problem = status.problem ?? "its last run has not succeeded\(detail.map { ": \($0)" } ?? "")"
+        } else if state.memory.stored != .unknown, record?.running == nil, let next, next < now - 60 {
+            status.problem = status.problem ?? "it is overdue"
         }
         return status
     }

@@ -105,10 +105,14 @@ struct ScheduledWorker: ReportingWorker, GuardedWorker {
         guard let acquire = self.program.acquirePermit else {
             return try await self.followRule(context, hasLease: true)
         }
-        let request: PermitRequest = .init(timeToFail: .zero, hostProblem: { self.program.hostProblem }) { _, _ in }
-        guard let permit: any ProgramPermit = try await context.untilDraining({ try await acquire(request) }) else {
-            return
+        let request: PermitRequest = .init(timeToFail: .zero, hostProblem: { self.program.hostProblem }) { what, _ in
+            self.job.state.withLock { $0.wait = what }
         }
+        let permit: (any ProgramPermit)? = try await context.untilDraining {
+            defer { self.job.state.withLock { $0.wait = nil } }
+            return try await acquire(request)
+        }
+        guard let permit else { return }
         let coverage: Coverage = .init(permit)
         var failure: (any Error)?
         do {
@@ -192,7 +196,7 @@ struct ScheduledWorker: ReportingWorker, GuardedWorker {
             let wasStopped: Bool = error is CancellationError || Permits.current.all.contains(where: \.isLost)
             (run.result, detail) = (wasStopped ? JobRecord.Run.interrupted : "cannot start", error.readableText)
         }
-        self.job.state.withLock { [run] in $0.memory.ownRun = run }
+        self.job.state.withLock { [run, detail] in ($0.memory.ownRun, $0.ended) = (run, (run.id, detail)) }
         self.log(run, detail: detail)
         let problem: String? =
             run.result == JobRecord.Run.succeeded ? nil : run.outcome + (detail.map { ": \($0)" } ?? "")

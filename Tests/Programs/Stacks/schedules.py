@@ -86,6 +86,7 @@ def check_one_host():
     host.expect("start job", 1, r"failed \(status 1\)")
     host.shows(1, "job +failed.*last-success 2030-01-04 03:00")
     wait_for("the health of the job", lambda: host.page("/health/job")[0] == 503)
+    host.expect("why job", 0, "next-run 2030-01-05 03:00.*exited with status 1")
     assert host.page("/health")[0] == 200 and "failed (status 1)" in host.log()
     (root / "fail").unlink()
 
@@ -144,6 +145,10 @@ def check_own_lease():
     (root / "hold").unlink()
     # This host changes no record, so the one that has stopped must have written the result.
     abroad.expect("status job", 1, "was interrupted")
+    claim = ["holdfast", "lease", "claim", "own", "--holder=app/script", "--for=1h"]
+    subprocess.run(claim, check=True, capture_output=True)
+    dead.expect("start job --no-wait", 0)
+    dead.shows(1, "waits-for the lease own: held by app/script")
     for host in dead, abroad: host.stop()
     print("a job with a lease runs on one host, and all hosts show its result")
 
