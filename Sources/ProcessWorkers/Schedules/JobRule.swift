@@ -96,6 +96,12 @@ package struct JobRule: Sendable {
             run.result = JobRecord.Run.interrupted
             return .write(record.ending(run))
         }
+        // It is unknown whether the times have run that have passed since the record was last seen.
+        if case .missing(let since) = memory.stored, memory.latestTime > 0,
+            let time: UnixSeconds = self.schedule.latest(after: memory.latestTime, upTo: since, in: self.zone)
+        {
+            record.last = .init(id: 0, host: self.host, time: time, result: "lost record")
+        }
         // Hosts with different schedules must not keep replacing each other's, so only a later time is worth a write.
         let start: UnixSeconds = obstacle == nil ? self.start(memory, now: now) : max(now, memory.latestTime)
         let isNew: Bool = !self.describes(record) && start > record.time

@@ -105,6 +105,16 @@ import Testing
         #expect(agent.turn(&text, at: 2_001, isRequested: true) + agent.turn(&text, at: 5_400) == ["2001", "5400"])
     }
 
+    @Test("a time that is dropped because the record was deleted counts as a failure")
+    func deletion() throws {
+        var (agent, text) = (try Agent(), String?.none)
+        agent.turn(&text, at: 0)
+        text = nil
+        #expect(agent.turn(&text, at: self.hour) == [])
+        #expect(agent.memory.record?.last?.result == "lost record")
+        #expect(agent.turn(&text, at: 2 * self.hour) == ["7200"])
+    }
+
     @Test("a record from a wrong clock blocks all hosts, until a request on one of them replaces it")
     func ahead() throws {
         var (wrong, right, text) = (try Agent(), try Agent(), String?.none)
