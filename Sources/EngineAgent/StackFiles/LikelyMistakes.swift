@@ -85,6 +85,11 @@ enum LikelyMistakes {
         for (key, value) in value.members ?? [] where isCommentedOut([key], value) {
             findings.append(([key], "has no value, \(commentRemedy)"))
         }
+        if let schedule: YAMLValue = value["schedule"], schedule.isNull, !isCommentedOut(["schedule"], schedule) {
+            findings.append(
+                (["schedule"], "has no value, so the program runs all the time: add one, or remove the key")
+            )
+        }
         for (variable, value) in value["environment"]?.members ?? [] {
             let key = ["environment", variable]
             if ProgramDeclaration.CodingKeys(rawValue: variable) != nil {
@@ -97,6 +102,9 @@ enum LikelyMistakes {
 
     /// Follows the quotes of a line for the shell. Gives up at syntax that has its own rules for quotes.
     private static func problem(inShellLine line: String) -> String? {
+        if line.starts(with: /[0-9*][0-9*,\/-]*\s+[0-9*][0-9*,\/-]*\s|@[a-z]+\s/) {
+            return #"begins like a line of a crontab: move its times into the key "schedule""#
+        }
         var rest = line.unicodeScalars[...]
         var quote: Unicode.Scalar?
         var previous: Unicode.Scalar = " "

@@ -45,7 +45,7 @@ package struct CronSchedule: Equatable, Sendable {
             let forms: String = Self.shortForms.keys.sorted().joined(separator: ", ")
             throw .init(
                 line.hasPrefix("@")
-                    ? "is unknown: write five fields, or one of \(forms)"
+                    ? "is unknown: write five fields, or only one of \(forms)"
                     : "must have 5 fields, not \(words.count): write the minute, hour, day of the month, month and day of the week, as in \"0 3 * * *\", without seconds, year, zone or command"
             )
         }
@@ -77,7 +77,9 @@ package struct CronSchedule: Equatable, Sendable {
         let (first, last): (Int, Int) =
             parts[0] == "*"
             ? (field.range.lowerBound, field.range.upperBound) : try (number(ends[0]), number(ends[ends.count - 1]))
-        guard first <= last else { throw error("a range cannot run backwards, so write two ranges with a comma") }
+        guard first <= last else {
+            throw error("a range cannot run backwards, so write a list, as in 22-23,0-2 or sat,sun")
+        }
         guard parts.count == 2 else { return Array(first...last) }
         guard parts[0] == "*" || ends.count == 2 else {
             throw error("a step needs a range, as in \(first)-\(field.range.upperBound)/\(parts[1])")

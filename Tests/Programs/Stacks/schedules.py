@@ -188,7 +188,9 @@ def check_covering_lease():
     first.stop()
     second.shows(0, "job +scheduled.*03:00 succeeded")
     assert len(runs()) == 1, runs()
-    for more, error in ({"lease": "other"}, "only one lease"), ({"command": "date +\\%F"}, "only cron needs"), ({"environment": {"TZ": "UTC"}}, "set TZ"):
+    mistakes = [({"lease": "other"}, "only one lease"), ({"command": "date +\\%F"}, "only cron needs"), ({"environment": {"TZ": "UTC"}}, "set TZ"),
+                ({"schedule": None}, "runs all the time"), ({"command": "0 3 * * * true"}, "line of a crontab")]
+    for more, error in mistakes:
         second.declare(stack | {"job": stack["job"] | more})
         second.expect("check", 78 if "lease" in more else 0, error)
     second.stop()
