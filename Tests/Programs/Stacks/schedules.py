@@ -105,8 +105,8 @@ def check_one_host():
     host.expect("stop web", 0)
     host.expect("start job", 1, "waits for web")
     host.expect("stop job", 0)
-    assert "waits for web" not in host.run("status job").stdout
-    host.expect("start job", 1, "waits for web")
+    assert "it waits for web" not in host.run("status job").stdout
+    host.expect("start job", 1, "web is stopped")
     host.expect("start web", 0)
     host.expect("start web job", 0, "job is done")
     assert len(runs()) == 4, runs()

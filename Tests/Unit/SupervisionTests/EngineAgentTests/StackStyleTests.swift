@@ -67,7 +67,9 @@ import Testing
                     continue
                 }
                 keys = keys.map { ($0.key, self.withEmptyParts($0.value, of: $0.key)) }
-                let unused = ProgramDeclaration.CodingKeys.allCases.map(\.rawValue).filter { key in
+                // An empty schedule gets a warning, because the program then runs all the time.
+                let optional = ProgramDeclaration.CodingKeys.allCases.filter { $0 != .schedule }
+                let unused = optional.map(\.rawValue).filter { key in
                     !keys.contains { $0.key == key } && self.oneIn(8)
                 }
                 keys = (keys + unused.map { (key: $0, value: Value.null) }).shuffled(using: &self.random)
