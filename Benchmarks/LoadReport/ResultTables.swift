@@ -30,7 +30,7 @@ extension LoadResult {
                     Quantity.count.text(Double(granted) * 1_000 / Double(self.elapsedMilliseconds)),
                 ],
                 [
-                    "processor time of the load per operation",
+                    "CPU time of the load per operation",
                     Quantity.milliseconds.text((self.cost.microsecondsPerOperation ?? .nan) / 1_000),
                 ],
             ]
@@ -75,7 +75,7 @@ extension LoadResult {
 
     package var processesTable: Table {
         Table(
-            ["process", "most memory", "processor time", "waited for a core", "written to disk"],
+            ["process", "most memory", "CPU time", "waited for a core", "written to disk"],
             self.processes.map { process in
                 [
                     process.title, Quantity.bytes.text(Double(process.residentMaximumBytes)),

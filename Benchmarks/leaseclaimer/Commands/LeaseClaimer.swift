@@ -32,7 +32,7 @@ struct OutputFlags: ParsableArguments {
     @Option(help: "The run's name in tables and charts.")
     var label = ""
 
-    @Option(help: "Also measure the memory, processor time and disk writes of these processes, such as 123,124,125.")
+    @Option(help: "Also measure the memory, CPU time and disk writes of these processes, such as 123,124,125.")
     var watchPids: ProcessList?
 
     /// Prints the result, and writes the file that `--output` names.

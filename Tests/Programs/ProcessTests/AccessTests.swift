@@ -107,7 +107,7 @@ import Testing
                 fails 1 holdfast cluster certificates rotate-authority --ca-file missing/ca.pem
                 for n in 1 2; do holdfast cluster certificates rotate-authority --ca-file ca-$n.pem; done
                 cmp ca-1.pem ca-2.pem
-                \(try shell.codeBlock("Replace the authority", in: "cluster/maintenance"))
+                \(try shell.codeBlock("Replace the CA", in: "cluster/maintenance"))
                 await '[ $(cat ?/log | grep -c "connected to another controller") -ge 12 ]'
                 await holdfast lease claim other --holder b
                 HOLDFAST_CONFIG=old.json holdfast status | grep 'clocks of both hosts'
