@@ -21,7 +21,10 @@ extension LeaseOperation {
         }
         // Count from a multiple of the duration, so that rounding does not add up.
         let phase: UInt64 = now.milliseconds % duration
-        return ((3 * phase / duration + thirds) * duration + 2) / 3 - phase
+        let delay: UInt64 = ((3 * phase / duration + thirds) * duration + 2) / 3 - phase
+        // A renewal that is not due yet counts as a claim, which a rate limit or an overload rejects. So a holder
+        // reaches the shared moments in up to four steps.
+        return max(delay, duration / 4)
     }
 }
 

@@ -4,17 +4,23 @@ import Testing
 @Suite struct SharedRenewalTests {
     private var scene = Scene()
 
-    @Test("holders get the same moments, at most a third of the duration ahead", arguments: [2_000, 10_000, 30_000])
+    @Test("holders reach the same moments, with renewals that are due", arguments: [2_000, 10_000, 30_000])
     mutating func holders(duration: UInt64) throws {
         let renewal = self.scene.operation(.extend(key("db"), holder: "a", milliseconds: duration))
         var moments: Set<UInt64> = []
-        for now in 7 * duration..<8 * duration {
-            let outcome = OperationOutcome.applied(granted("a", 1, duration), index: 1)
-            let delay = renewal.sharedRenewal(after: outcome, now: at(now)) ?? 0
-            try check(delay > 0 && delay <= duration / 3 + 1, "at \(now)")
-            moments.insert(now + delay)
+        let outcome = OperationOutcome.applied(granted("a", 1, duration), index: 1)
+        for var now in 7 * duration..<8 * duration {
+            for _ in 1...4 {
+                let delay = renewal.sharedRenewal(after: outcome, now: at(now)) ?? 0
+                try check(delay >= duration / 4 && delay <= duration / 3 + 1, "at \(now)")
+                now += delay
+            }
+            moments.insert(now % duration)
         }
-        #expect(moments.count == 3 && moments.contains(8 * duration))
+        #expect(moments.count == 3 && moments.contains(0))
+        self.scene.claim(by: "a", for: duration, clock: 0)
+        self.scene.state.estimatedTime = at(duration / 4)
+        #expect(self.scene.state.assess(renewal).isDue)
     }
 
     @Test("a standby shares the moments of holders, but a short candidacy and a prolonged grant do not")
