@@ -245,7 +245,8 @@ private struct PendingOperation {
         self.needsAnotherAttempt =
             switch result.outcome {
             case .applied, .held, .refused: false
-            case .never: result.wasRejectedTemporarily
+            // The time limit of a new operation passes this early only if it came from an outdated controller.
+            case .never: result.wasRejectedTemporarily || result.reason == "expired" && self.isNew
             // Do not repeat the operation if its time limit has passed (`expired`) or if it is not valid (`invalid`).
             case .unknown: !["expired", "invalid"].contains(result.reason)
             }

@@ -168,8 +168,11 @@ struct LeaseClientTests {
         for controller in controllers { await controller.stop() }
     }
 
-    @Test("a rejected operation gets a new time limit if an outdated controller has reported too early a time")
-    func limitOfOutdatedController() async throws {
+    @Test(
+        "a rejected operation gets a new time limit if an outdated controller has reported too early a time",
+        arguments: ["try-again", "expired"]
+    )
+    func limitOfOutdatedController(reason: String) async throws {
         let (leases, limits) = (FakeLeases(), Locked<[Int64]>([]))
         let controller = try await FakeController.start { request, _ in
             guard let limit = request.params["leases"]?.array?.first?["not-after-ms"]?.int else { return nil }
@@ -177,7 +180,7 @@ struct LeaseClientTests {
                 limits.append(limit)
                 return limits.count == 1
             }
-            let rejection: JSONValue = ["outcome": "never", "reason": "try-again", "retry-after-ms": 1]
+            let rejection: JSONValue = ["outcome": "never", "reason": .string(reason), "retry-after-ms": 1]
             return .success(isFirst ? ["results": [rejection], "global-time-ms": 9_000_000] : leases.answer(request))
         }
         let client = try self.client([controller.address])
