@@ -15,8 +15,9 @@ func controllerUnit() throws {
         ],
         runCommand: "/usr/bin/holdfastd run --config /var/lib/holdfast/%i/holdfastd.json",
         reloadCommand:
-            "/bin/sh -c '/usr/bin/holdfastd reload --config /var/lib/holdfast/%i/holdfastd.json; status=$$?; /usr/bin/holdfastd check --config /var/lib/holdfast/%i/holdfastd.json && exit $$status'",
+            "/bin/sh -c '/usr/bin/holdfastd reload --config /var/lib/holdfast/%i/holdfastd.json; status=$$?; [ $$status != 78 ] || kill -HUP $$MAINPID; /usr/bin/holdfastd check --config /var/lib/holdfast/%i/holdfastd.json && exit $$status'",
         settings: [
+            "# With invalid settings, the command cannot find the controller. The signal makes the controller report them.",
             "# The check in the reload shows whether a restart would succeed. After an upgrade, it is that of the new release.",
             "User=holdfast", "# A core dump contains the private key, and delays the restart.", "LimitCORE=0",
             "StateDirectory=holdfast/%i",
