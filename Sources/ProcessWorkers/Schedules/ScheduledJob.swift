@@ -6,7 +6,8 @@ package import HoldfastUtilities
 /// A program with a schedule, as its worker, the commands and the metrics share it. It exists while no worker runs too,
 /// as on a standby. Thread-safe.
 ///
-/// Two of these objects are equal only if they are identical, so a reload restarts the worker by giving it a new one.
+/// These objects are compared by identity. A reload creates a new one if the job's schedule or lease has changed, and
+/// the engine then restarts the job's worker.
 package final class ScheduledJob: Equatable, Sendable {
     /// The answer to `requestRun`: nil after a success, and otherwise the problem.
     package typealias Request = FirstResult<String?>
@@ -149,7 +150,8 @@ package final class ScheduledJob: Equatable, Sendable {
         return status
     }
 
-    /// Returns the latest values. If they may be old because no worker runs, also begins to read the record.
+    /// Returns the values for the metrics, from the record that this agent has last read. If the job has no worker,
+    /// as on a standby, and that record may be outdated, this also starts a read for the next scrape.
     package func times() -> Times {
         let (memory, now): (JobMemory, UnixSeconds) = (self.state.withLock { $0.memory }, Self.now)
         let next: UnixSeconds = self.rule.nextTime(memory, now: now) ?? 0

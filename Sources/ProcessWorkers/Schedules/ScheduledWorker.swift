@@ -8,7 +8,7 @@ import Logging
 struct ScheduledWorker: ReportingWorker, GuardedWorker {
     /// The longest sleep without a look at the wall clock, in seconds.
     private static let clockInterval: Double = 30
-    /// How often a host tries to write before it leaves the lease to others.
+    /// How many times a host retries a failed read or write of the record before it releases the job's lease.
     private static let mostAttempts: Int = 6
     /// The time for recording a result during a stop.
     private static let recordTime: Duration = .seconds(5)
