@@ -65,7 +65,7 @@ import Testing
         let after = leader.raft.statistics
         #expect(after.proposedOperations - before.proposedOperations == 5)
         #expect(after.proposedReads == before.proposedReads, "a read alone needs no entry")
-        #expect(after.proposedEntries - before.proposedEntries >= 5, "an entry can also have only the time")
+        #expect(after.proposedEntries - before.proposedEntries == 5 + after.ticks - before.ticks)
         #expect(after.grants.total == 5)
         #expect(after.heldLeases[.lease] == 5)
         #expect(after.storedResults == 5)
