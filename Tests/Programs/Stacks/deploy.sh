@@ -17,6 +17,12 @@ echo 'import nothing' >>web.py
 fails 1 holdfast-agent restart web 2>error
 grep 'not restarted.*web/2' error
 holdfast-agent status
+fails 1 holdfast-agent status web/1
+
+# This release starts, but answers each request with an error.
+sed -i '$s/.*/application = lambda *_: 1 \/ 0/' web.py
+await 'holdfast-agent logs web/1 | grep ZeroDivisionError'
+both 127.0.0.1:8000
 sed -i '$d' web.py
 holdfast-agent restart web
 
@@ -29,9 +35,12 @@ started postgres 1; started proxy 1; started queue/1 1
 touch finished; wait $!
 [ "$(sort -u answers)" = 200 ]
 
+# Without the proxy's checks, each further error in the log is that of a probe.
+holdfast-agent stop proxy
+holdfast-agent status web
 setpriv --reuid nobody psql -h /tmp -p 5440 postgres -c 'ALTER TABLE orders DROP COLUMN paid'
-await '! holdfast-agent status'
+await '! holdfast-agent status web'
 for copy in web/1 web/2; do
     await "holdfast-agent logs $copy | grep 'is failing'"
-    [ $(holdfast-agent logs $copy | sed '/is failing/q' | grep -c 'Error handling request') -le 3 ]
+    holdfast-agent logs $copy | sed '/is failing/q' | grep -c 'UndefinedColumn' | grep -x '[123]'
 done

@@ -10,6 +10,7 @@ await agent status
 engine signal postgres KILL
 await 'grep "postgres failed.*status 137" log'
 started web/1 2; started web/2 2; started queue/1 1; started queue/2 1; started migration 1
+await 'curl -f 127.0.0.1:8000'
 curl -X POST 127.0.0.1:8000
 await 'curl 127.0.0.1:8000 | grep "1 of 1"'
 agent start backup
