@@ -97,7 +97,7 @@ public struct Contender: Sendable, Hashable {
             "pinned to \(holder), whose time has passed; an operator can remove the pin with 'holdfast lease unpin'"
         case .unavailable(let problem): problem
         case .missingRecord(let wait):
-            "its record is new, was edited, or is from before a restart of the store, so the work begins in \(wait.components.seconds) s, when any earlier holder has stopped"
+            "its record is new, was edited, or is from before a restart of the store, so this holder waits for \(wait.components.seconds) s in all, until any earlier holder has stopped"
         }
     }
 
