@@ -35,6 +35,8 @@ struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
         var settings: [SettingKey: DecodedSetting] = [:]
     }
 
+    private enum NoKeys: CodingKey {}
+
     let sources: SettingsSources
     /// Settings that an earlier decoder has decoded. For these keys, this decoder uses the earlier values and ignores
     /// `sources`.
@@ -79,6 +81,10 @@ struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
         var decoder = self
         decoder.defaultValue = self.defaultValue ?? (type as? any AgentSettings.Type)?.init()
         do {
+            // Swift's own decoder of a type without properties opens no container, so it would accept any key.
+            if type is any AgentSettings.Type, MemoryLayout<Value>.size == 0 {
+                _ = try decoder.container(keyedBy: NoKeys.self)
+            }
             let value = try decoder.make(type)
             try self.checkKeys()
             try (value as? any AgentSettings)?.validate()
@@ -163,10 +169,10 @@ struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
             let similar = EngineMachine.mostSimilar(to: unknown, in: setting.parts.sorted()).map {
                 (self.key + [$0]).dotted
             }
+            let choice: String = names.isEmpty ? "" : ", or use a name such as \(similar ?? names)"
             throw SettingsError(
                 key: self.key + [unknown],
-                description:
-                    "unknown setting \"\((self.key + [unknown]).dotted)\": remove it, or use a name such as \(similar ?? names)"
+                description: "unknown setting \"\((self.key + [unknown]).dotted)\": remove it\(choice)"
             )
         }
         // Also check the keys inside each part that was read through a nested container, such as an enum's associated

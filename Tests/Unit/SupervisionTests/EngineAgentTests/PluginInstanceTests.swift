@@ -100,6 +100,16 @@ import Testing
         }
     }
 
+    @Test("an agent or a plugin without settings rejects unknown keys")
+    func noSettings() async throws {
+        let ofAgent = #expect(throws: ConfigurationError.self) { try self.load(#"}, "plugin": {"#) }
+        #expect(ofAgent?.description.hasSuffix(#""plugin": remove it, or use a name such as plugins"#) == true)
+        let ofPlugin = await #expect(throws: ConfigurationError.self) {
+            try await self.agent(self.load(#""Mail": false, "Output": {"enabled": false}"#))
+        }
+        #expect(ofPlugin?.description.hasSuffix(#"unknown setting "plugins.Output.enabled": remove it"#) == true)
+    }
+
     @Test("a reload removes the last instance only beside a plain key, and turns a plugin on without a warning")
     func lastInstance() async throws {
         let agent = try await self.agent(self.load(#""Kafka/eu": {}, "Mail": false"#))
