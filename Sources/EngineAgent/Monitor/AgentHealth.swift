@@ -66,9 +66,11 @@ extension EngineRunner {
         let named = rules.essential?.flatMap(self.names(matching:)).filter { !unrequested.contains($0) }
         let own = named ?? self.essentialByDefault(installed)
         let programs = rules.essentialPrograms.flatMap(self.names(matching:)).filter { !unrequested.contains($0) }
+        // An agent that consists only of plugins would otherwise be healthy even if nothing runs.
+        let watchesAll: Bool = rules.watchesAll || named == nil && own.isEmpty
         // A scheduled job that fails or is stopped must not take the servers of its host out of a load balancer.
         let counted: [String] =
-            programs.isEmpty && rules.watchesAll
+            programs.isEmpty && watchesAll
             ? installed.map(\.name).filter { self.summary(of: $0)?.isScheduled != true } : programs
         // It is too early to trust these programs. One that restarts after each batch of work stays trusted.
         var justStarted = Set(

@@ -153,6 +153,19 @@ func endedWorker() async throws {
     }
 }
 
+@Test("the workers of plugins determine the health only if there are no others", arguments: [false, true])
+func onlyPlugins(hasOwnWorker: Bool) async throws {
+    struct Broken: Error {}
+    let plugin = Manifold.job("plugin") { throw Broken() }.quarantinable()
+    let manifolds: [Manifold] = hasOwnWorker ? [plugin, .job("own") {}] : [plugin]
+    try await withEngine(Graph(manifolds), clock: ManualClock(), failing: ["plugin"]) { engine in
+        try await until(engine) { $0["plugin"]?.state == .backingOff && ($0["own"]?.state == .ready) == hasOwnWorker }
+        let health = await engine.runner.health(engine.report(), HealthRules(essential: nil))
+        #expect(health.isReady && health.isHealthy == hasOwnWorker)
+        #expect(await engine.runner.health(engine.report(), HealthRules(essential: [])).isHealthy)
+    }
+}
+
 @Test("the health needs a new report without an event only while its text contains a countdown")
 func idleHealth() async throws {
     struct Broken: Error {}
