@@ -5,6 +5,8 @@ import HoldfastUtilities
 /// An error with a message for the user.
 package struct CommandError: Error, CustomStringConvertible {
     package let description: String
+    /// Whether a running agent has answered that it does not know a name.
+    package var isUnknownName: Bool = false
 
     package init(_ description: String) { self.description = description.escapedForTerminal }
 

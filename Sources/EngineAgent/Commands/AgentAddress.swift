@@ -92,6 +92,7 @@ package struct LogsOption<Address: AgentAddress>: JournalUnit {
         let isService = self.address.socket == nil && Address.defaultsToService
         var recent: RecentLines
         do { recent = try await self.address.response(to: .logs, parameters).decoded() } catch {
+            if (error as? CommandError)?.isUnknownName == true { throw error }
             let hasUnit = self.address.socket == nil ? await self.defaultUnit() != nil : false
             if isService || hasUnit { return nil }
             throw error

@@ -97,6 +97,10 @@ package func callEngine(at path: String, owner: UInt32? = nil, _ method: String,
     if message["error-code"] == "not implemented" {
         throw CommandError("the agent runs another release than this command: restart the agent")
     }
-    if let error = message["error"]?.string { throw CommandError(error) }
+    if let text: String = message["error"]?.string {
+        var error: CommandError = .init(text)
+        error.isUnknownName = message["error-code"] == "not found"
+        throw error
+    }
     return message["response"] ?? [:]
 }

@@ -118,6 +118,8 @@ import Testing
             echo '{"canSave": false, "regions": ["north"]}' >settings.json
             shop --config settings.json 2>log &
             await 'shop engine why database | grep ready'
+            fails 1 shop logs databse 2>error
+            grep 'did you mean database' error
             shop engine graph --reduce --fold --focus database | grep tenants
             sed -i s/north/south/ settings.json
             kill -HUP $!
