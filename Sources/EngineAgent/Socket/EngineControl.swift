@@ -139,7 +139,7 @@ package struct EngineControl: Sendable {
             guard self.faultInjection else {
                 throw Failure(
                     code: "forbidden",
-                    message: "fault injection is off in this agent"
+                    message: #"fault injection is off: it needs a controller with "fault-injection": true"#
                 )
             }
             let why = try await self.engine.why(name)
