@@ -80,6 +80,9 @@ struct SuccessionWorker: Worker {
 
     private func call(_ member: Restoration.Predecessor, at address: String, as reason: Reason, _ logger: Logger) async
     {
+        // A later call can find the other controller closed, which ends `open --force` for it. The answer to this call
+        // may be older than that, so the opening must still apply to it.
+        let forced: [String] = self.meetings.raft.read { $0.restoration?.forced ?? [] }
         let (state, introduction) = await self.identity.callPredecessor(at: address)
         guard state == .hasLeader || state == .hasNoLeader else { return }
         var other: Standing? = introduction?.standing(model: self.identity.model, at: [address])
@@ -93,8 +96,9 @@ struct SuccessionWorker: Worker {
             other?.isServing = state == .hasLeader
         }
         guard let other, other.grants != .nothing || reason != .formerPredecessor,
-            let own: Standing = await self.meetings.standing()
+            var own: Standing = await self.meetings.standing()
         else { return }
+        own.forced += forced.filter { !own.forced.contains($0) }
         self.meetings.meet(other, as: own)
         guard other.effect(of: own) != .unaffected else {
             // Leave a cluster alone that has closed, so that it survives a restart, and an operator can open it again.
