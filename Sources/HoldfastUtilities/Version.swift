@@ -1,2 +1,2 @@
 /// The version of the programs and of the Debian package.
-package let programVersion = "1.0.0-rc.3"
+package let programVersion = "1.0.0-rc.4"

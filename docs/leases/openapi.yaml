@@ -1,7 +1,7 @@
 openapi: 3.1.0
 info:
   title: Holdfast
-  version: 1.0.0-rc.3
+  version: 1.0.0-rc.4
   description: |
     Leases over plain HTTPS. Each controller serves the whole API. Trust the cluster's CA, `ca.pem`.
 

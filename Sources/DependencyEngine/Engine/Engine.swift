@@ -13,7 +13,7 @@ public import ServiceLifecycle
 /// the worker's scope, and a lease that covers the worker also covers what it installs. See `EngineInput`.
 public final class Engine: Service {
     /// The version of the engine. Plugins that were built for another version are rejected.
-    package static var version: String { "1.0.0-rc.3" }
+    package static var version: String { "1.0.0-rc.4" }
 
     package let runner: EngineRunner
     /// The worker that has received this engine. Its scope determines what names mean.
