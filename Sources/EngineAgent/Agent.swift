@@ -19,7 +19,8 @@ public protocol Agent: SendableMetatype {
     /// The text for `--version` and the log.
     static var version: String { get }
     /// The workers that must be ready before the agent is ready and healthy. Nil means all workers, except those with a
-    /// prefix in their name (`PREFIX/NAME`) and those marked with `quarantinable()` or `outermost()`.
+    /// prefix in their name (`PREFIX/NAME`) and those marked with `quarantinable()` or `outermost()`. If that leaves
+    /// none, all workers determine the health. With an empty list, no worker does.
     static var essentialWorkers: [String]? { get }
     /// The plugins that are part of this program.
     static var plugins: [LinkedPlugin] { get }
@@ -56,8 +57,7 @@ extension Agent {
     public static var name: String { "\(Self.self)".lowercased() }
     /// The default is `0.0.0`.
     public static var version: String { "0.0.0" }
-    /// The default is nil. It means all workers, except those with a prefix in their name (`PREFIX/NAME`) and those
-    /// marked with `quarantinable()` or `outermost()`.
+    /// The default is nil.
     public static var essentialWorkers: [String]? { nil }
     /// By default, the agent has no plugin directory.
     public static var pluginDirectory: String? { nil }

@@ -1,5 +1,6 @@
 package import DependencyEngine
 import HoldfastUtilities
+import ProcessWorkers
 
 /// What `systemctl status` and `/health` say about the workers of an agent.
 package struct AgentHealth: Sendable {
@@ -67,10 +68,11 @@ extension EngineRunner {
         let own = named ?? self.essentialByDefault(installed)
         let programs = rules.essentialPrograms.flatMap(self.names(matching:)).filter { !unrequested.contains($0) }
         // An agent that consists only of plugins would otherwise be healthy even if nothing runs.
-        let watchesAll: Bool = rules.watchesAll || named == nil && own.isEmpty
+        let leases: String = Resource<any ProgramLeases>.programLeases.name
+        let hasOnlyPlugins: Bool = named == nil && own.allSatisfy { $0 == leases }
         // A scheduled job that fails or is stopped must not take the servers of its host out of a load balancer.
         let counted: [String] =
-            programs.isEmpty && watchesAll
+            programs.isEmpty && (rules.watchesAll || hasOnlyPlugins)
             ? installed.map(\.name).filter { self.summary(of: $0)?.isScheduled != true } : programs
         // It is too early to trust these programs. One that restarts after each batch of work stays trusted.
         var justStarted = Set(
@@ -108,7 +110,8 @@ extension EngineRunner {
         let listed = installed.filter { !rules.unlisted.contains($0.name) }
         var health = AgentHealth(
             isReady: ready.union(excused).isSuperset(of: own + programs) && justStarted.isDisjoint(with: programs),
-            isHealthy: missing == nil && recent == nil,
+            isHealthy: missing == nil && recent == nil
+                && !(hasOnlyPlugins && installed.allSatisfy { $0.name == leases }),
             summary:
                 "\(listed.count { ready.contains($0.name) && !unsettled.contains($0.name) }) of \(listed.count) \(self.wording.nouns.worker)s are ready"
         )

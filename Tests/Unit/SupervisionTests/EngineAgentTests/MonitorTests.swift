@@ -153,16 +153,21 @@ func endedWorker() async throws {
     }
 }
 
-@Test("the workers of plugins determine the health only if there are no others", arguments: [false, true])
-func onlyPlugins(hasOwnWorker: Bool) async throws {
+@Test("plugins determine the health only if the agent has no other work", arguments: [nil, "program-leases", "own"])
+func onlyPlugins(own: String?) async throws {
     struct Broken: Error {}
-    let plugin = Manifold.job("plugin") { throw Broken() }.quarantinable()
-    let manifolds: [Manifold] = hasOwnWorker ? [plugin, .job("own") {}] : [plugin]
+    let manifolds: [Manifold] = own.map { [.job($0) {}] } ?? []
     try await withEngine(Graph(manifolds), clock: ManualClock(), failing: ["plugin"]) { engine in
-        try await until(engine) { $0["plugin"]?.state == .backingOff && ($0["own"]?.state == .ready) == hasOwnWorker }
-        let health = await engine.runner.health(engine.report(), HealthRules(essential: nil))
-        #expect(health.isReady && health.isHealthy == hasOwnWorker)
-        #expect(await engine.runner.health(engine.report(), HealthRules(essential: [])).isHealthy)
+        func expectHealth() async {
+            let health = await engine.runner.health(engine.report(), HealthRules(essential: nil))
+            #expect(health.isReady && health.isHealthy == (own == "own"))
+            #expect(await engine.runner.health(engine.report(), HealthRules(essential: [])).isHealthy)
+        }
+        if let own { try await engine.ready(own) }
+        await expectHealth()
+        try await engine.install(Graph([Manifold.job("plugin") { throw Broken() }.quarantinable()]))
+        try await until(engine) { $0["plugin"]?.state == .backingOff }
+        await expectHealth()
     }
 }
 
