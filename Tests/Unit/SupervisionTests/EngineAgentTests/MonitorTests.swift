@@ -163,7 +163,7 @@ func onlyPlugins(own: String?) async throws {
             #expect(health.isReady && health.isHealthy == (own == "own"))
             #expect(await engine.runner.health(engine.report(), HealthRules(essential: [])).isHealthy)
         }
-        if let own { try await engine.ready(own) }
+        try await until(engine) { $0.state == .running && $0.manifolds.allSatisfy { $0.state == .ready } }
         await expectHealth()
         try await engine.install(Graph([Manifold.job("plugin") { throw Broken() }.quarantinable()]))
         try await until(engine) { $0["plugin"]?.state == .backingOff }
