@@ -80,8 +80,8 @@ struct SuccessionWorker: Worker {
 
     private func call(_ member: Restoration.Predecessor, at address: String, as reason: Reason, _ logger: Logger) async
     {
-        // A later call can find the other controller closed, which ends `open --force` for it. The answer to this call
-        // may be older than that, so the opening must still apply to it.
+        // Read `forced` before the call. A concurrent call removes the other controller from that list once it has
+        // closed. A late answer that still describes it as open would then close our own cluster too.
         let forced: [String] = self.meetings.raft.read { $0.restoration?.forced ?? [] }
         let (state, introduction) = await self.identity.callPredecessor(at: address)
         guard state == .hasLeader || state == .hasNoLeader else { return }

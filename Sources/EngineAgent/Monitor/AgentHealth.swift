@@ -67,7 +67,8 @@ extension EngineRunner {
         let named = rules.essential?.flatMap(self.names(matching:)).filter { !unrequested.contains($0) }
         let own = named ?? self.essentialByDefault(installed)
         let programs = rules.essentialPrograms.flatMap(self.names(matching:)).filter { !unrequested.contains($0) }
-        // An agent that consists only of plugins would otherwise be healthy even if nothing runs.
+        // If the agent has no essential worker apart from its connection for leases, count all workers. Otherwise an
+        // agent that consists only of plugins would be healthy even if nothing runs.
         let leases: String = Resource<any ProgramLeases>.programLeases.name
         let hasOnlyPlugins: Bool = named == nil && own.allSatisfy { $0 == leases }
         // A scheduled job that fails or is stopped must not take the servers of its host out of a load balancer.

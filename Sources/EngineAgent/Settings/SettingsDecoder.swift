@@ -81,7 +81,8 @@ struct SettingsDecoder: Decoder, SingleValueDecodingContainer {
         var decoder = self
         decoder.defaultValue = self.defaultValue ?? (type as? any AgentSettings.Type)?.init()
         do {
-            // Swift's own decoder of a type without properties opens no container, so it would accept any key.
+            // `checkKeys` knows only the keys that a container has recorded. The synthesized `init(from:)` of a type
+            // without properties requests no container, so request one here.
             if type is any AgentSettings.Type, MemoryLayout<Value>.size == 0 {
                 _ = try decoder.container(keyedBy: NoKeys.self)
             }
