@@ -58,9 +58,10 @@ struct MeasureCommand: AsyncParsableCommand {
         try await ChildProcesses.with { children in
             var figures: [Figure] = []
             for part in self.only?.parts ?? BenchmarkPart.allCases.filter({ !$0.takesMinutes }) {
-                let measured = try await part.measure(runs: self.runs, children)
-                for figure in measured { print(figure.line) }
-                figures += measured
+                try await part.measure(runs: self.runs, children) { measured in
+                    for figure in measured { print(figure.line) }
+                    figures += measured
+                }
             }
             try figures.write(to: "run/bench.json")
         }
@@ -75,16 +76,17 @@ enum BenchmarkPart: String, Sendable, CaseIterable {
 
     var takesMinutes: Bool { [.overload, .peers].contains(self) }
 
-    func measure(runs: Int, _ children: ChildProcesses) async throws -> [Figure] {
+    /// Reports figures as soon as they are complete, so that a later failure does not lose them.
+    func measure(runs: Int, _ children: ChildProcesses, report: ([Figure]) -> Void) async throws {
         switch self {
         case .engine:
-            return try await EngineBenchmark(runs: runs).measure()
-                + EngineMemory(runs: runs, children: children).measure()
+            report(try await EngineBenchmark(runs: runs).measure())
+            report(try await EngineMemory(runs: runs, children: children).measure())
         case .failover:
-            return try await FailoverBenchmark(runs: 20, children: children).measure()
-                + FrozenLeaderBenchmark(runs: 12, children: children).measure()
-        case .peers: return try await PeerBenchmark(runs: runs, children: children).measure()
-        case .overload: return try await OverloadBenchmark(children: children).measure()
+            report(try await FailoverBenchmark(runs: 20, children: children).measure())
+            report(try await FrozenLeaderBenchmark(runs: 12, children: children).measure())
+        case .peers: try await PeerBenchmark(runs: runs, children: children).measure(report: report)
+        case .overload: report(try await OverloadBenchmark(children: children).measure())
         }
     }
 }

@@ -62,8 +62,7 @@ struct PeerBenchmark {
         ),
     ]
 
-    func measure() async throws -> [Figure] {
-        var figures: [Figure] = []
+    func measure(report: ([Figure]) -> Void) async throws {
         let rows = ProcessInfo.processInfo.environment["ROWS"]?.split(separator: ",").map(String.init)
         for work in Self.works where rows?.contains(work.name) != false {
             var (etcd, secure, holdfast): ([Double], [Double], [Double]) = ([], [], [])
@@ -73,14 +72,13 @@ struct PeerBenchmark {
                 holdfast.append(try await self.measureHoldfast(work))
             }
             let unit = work.isLatency ? "ms" : "1/s"
-            figures += [
+            report([
                 Figure("peers.\(work.name)-etcd", unit: unit, etcd), Figure("peers.\(work.name)", unit: unit, holdfast),
                 Figure("peers.\(work.name)-ratio", unit: "times", zip(holdfast, etcd).map(/)),
                 Figure("peers.\(work.name)-secure-etcd", unit: unit, secure),
                 Figure("peers.\(work.name)-secure-ratio", unit: "times", zip(holdfast, secure).map(/)),
-            ]
+            ])
         }
-        return figures
     }
 
     private func measureEtcd(_ work: Work, isSecure: Bool) async throws -> Double {
@@ -221,7 +219,11 @@ struct PeerBenchmark {
                 file: cluster.clientFile(of: cluster.leader()),
                 self.children
             ).result()
-            guard result.lost == 0 else { throw BenchmarkError("\(result.lost) leases have expired during the run") }
+            guard result.lost == 0 else {
+                throw BenchmarkError(
+                    "\(result.lost) leases have expired during the run: use a faster machine, or select other ROWS"
+                )
+            }
             return result
         }
         // Run for two additional seconds, because `grantedPerSecond` ignores the first and the last second. The
