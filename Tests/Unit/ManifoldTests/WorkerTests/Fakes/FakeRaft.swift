@@ -20,8 +20,8 @@ final class FakeRaft: RaftService {
 
     private let state: Locked<State>
 
-    init(id: UInt64 = 1, leader: UInt64? = nil, term: UInt64 = 1, isServing: Bool = true) {
-        self.state = .init(State(status: .of(id, leader: leader, term: term, isServing: isServing)))
+    init(id: UInt64 = 1, leader: UInt64? = nil, term: UInt64 = 1, isServing: Bool = true, state: LeaseState = .init()) {
+        self.state = .init(State(status: .of(id, leader: leader, term: term, isServing: isServing), machine: state))
     }
 
     // MARK: Control by the test
