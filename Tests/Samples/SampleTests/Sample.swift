@@ -8,7 +8,7 @@ final class Sample {
     private static let folder = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent().path
 
     /// The releases that have samples. A release is listed here, so that the tests notice if its folder is missing.
-    static let releases = ["1.0.0-rc.2", "snapshot-9", "1.0.0-rc.3", "snapshot-10"]
+    static let releases = ["1.0.0-rc.2", "snapshot-9", "1.0.0-rc.3", "snapshot-10", "1.0.0-rc.4"]
 
     private let release: String
     private let directory = NSTemporaryDirectory() + "holdfast-\(UUID())"
