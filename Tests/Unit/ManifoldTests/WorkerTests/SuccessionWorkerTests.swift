@@ -32,7 +32,8 @@ import Testing
         ) { _ in
             let own = address.withLock { $0 }
             let isFirst = calls.withLock { exchange(&$0, with: $0 + 1) } == 0
-            // While the first answer is on its way, another call finds this cluster closed.
+            // Make the first answer outdated: it describes the older cluster as open, but before it arrives, our
+            // cluster records that the older one has closed.
             if isFirst { apply(.predecessorEnded(peerAddress: own)) }
             var standing = Standing(cursorBase: 1, members: [MemberAddress(id: 1, address: own)])
             (standing.isServing, standing.grants) = (true, isFirst ? .open : .nothing)
