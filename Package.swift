@@ -241,7 +241,7 @@ package.targets += [
         path: "Tests/Unit/DocumentationTests",
         packageAccess: false
     ),
-    tests("SupervisionTests", ["DependencyEngineTesting", "EngineAgent"]),
+    tests("SupervisionTests", ["DependencyEngineTesting", "EngineAgent", nioEmbedded]),
     tests("ControllerTests", ["EnginePlugins", "HoldfastPeerTesting", nioEmbedded]),
     tests("ManifoldTests", ["DependencyEngineTesting", "HoldfastMetricsClient", "HoldfastPeerTesting", "holdfastd"]),
     tests("ClientTests", engineTests + ["HoldfastController", "HoldfastLeadership"]),

@@ -4,6 +4,7 @@ package import Glibc
 package import HoldfastCommandLine
 import HoldfastUtilities
 package import HoldfastWire
+import NIOCore
 
 /// The socket that this command uses. It is chosen once, so that all calls reach the same agent.
 private let chosenSocket = Locked<(path: String, owner: uid_t?)?>(nil)
@@ -32,8 +33,16 @@ extension AgentAddress {
         let known = self.socket.map { (path: $0, owner: uid_t?.none) } ?? chosenSocket.withLock { $0 }
         let socket = if let known { known } else { try await Self.findAgent() }
         chosenSocket.withLock { $0 = socket }
-        return (try await callEngine(at: socket.path, owner: socket.owner, method, parameters), nil)
+        // If the service is silent, `logs` reads the journal instead, so it need not wait long.
+        let limit: TimeAmount =
+            method == AgentMethod.logs.rawValue && self.isService ? .seconds(10) : longestAgentSilence
+        return (
+            try await callEngine(at: socket.path, owner: socket.owner, longestSilence: limit, method, parameters), nil
+        )
     }
+
+    /// Whether this command is meant for the systemd service.
+    fileprivate var isService: Bool { self.socket == nil && Self.defaultsToService }
 
     /// Calls `lock` at the start of an agent. The agent continues without a control socket if the default socket cannot
     /// be created, for example in a read-only container. If the user has named a socket, the error is thrown.
@@ -89,7 +98,7 @@ package struct LogsOption<Address: AgentAddress>: JournalUnit {
         guard self.unit == nil else { return nil }
         // If the systemd service does not answer, return nil, so that the command reads the journal. The journal keeps
         // the lines of a stopped service.
-        let isService = self.address.socket == nil && Address.defaultsToService
+        let isService: Bool = self.address.isService
         var recent: RecentLines
         do { recent = try await self.address.response(to: .logs, parameters).decoded() } catch {
             if (error as? CommandError)?.isUnknownName == true { throw error }

@@ -19,8 +19,9 @@ typealias Notify = @Sendable (String) -> Void
 struct EngineSocket: Sendable {
     let path: String
     let logger: Logger
-    /// How long a client may take to send a request, or to read a response. Its connection is then closed.
-    var timeLimit = TimeAmount.seconds(5)
+    /// How long a client may take to send a request, or to read a response. Its connection is then closed. The limit
+    /// must be much shorter than `longestAgentSilence`, because slow clients can delay other commands.
+    var timeLimit = TimeAmount.seconds(15)
     /// Returns the JSON result of a call.
     let call: @Sendable (_ method: String, _ parameters: JSONValue, @escaping Notify) async throws -> [UInt8]
     /// Limits the memory for responses. Idle connections and commands that wait for a change do not count.

@@ -1,7 +1,7 @@
 import Glibc
 import HoldfastUtilities
 package import HoldfastWire
-import NIOCore
+package import NIOCore
 import NIOPosix
 
 /// The error for an agent that has answered this command before, but is gone now.
@@ -20,18 +20,32 @@ package struct AgentHasStopped: Error, CustomStringConvertible {
 /// The sockets at which an agent has answered this process.
 private let reachedSockets = Locked<Set<String>>([])
 
+/// How long a command waits for a silent agent. On a busy host, a connection can wait for many seconds until a healthy
+/// agent accepts it.
+package let longestAgentSilence: TimeAmount = .seconds(60)
+
 /// Calls a method of an agent's engine through the Unix socket at `path`, and returns the result.
 ///
-/// Throws an error with a message for the user if the call fails, or if the agent is silent for ten seconds. If `owner`
-/// is set, this function also throws if the agent runs as any other user. Prints the agent's notices.
-package func callEngine(at path: String, owner: UInt32? = nil, _ method: String, _ parameters: JSONValue)
-    async throws -> JSONValue
-{
+/// Throws an error with a message for the user if the call fails, or if the agent is silent for `longestSilence`. If
+/// `owner` is set, this function also throws if the agent runs as any other user. Prints the agent's notices, and one
+/// of its own if the agent is slow to respond.
+package func callEngine(
+    at path: String,
+    owner: UInt32? = nil,
+    longestSilence: TimeAmount = longestAgentSilence,
+    _ method: String,
+    _ parameters: JSONValue
+) async throws -> JSONValue {
     let channel: NIOAsyncChannel<ByteBuffer, ByteBuffer>
     do {
         channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .connect(unixDomainSocketPath: path) { channel in
-                channel.eventLoop.makeCompletedFuture { try NIOAsyncChannel(wrappingChannelSynchronously: channel) }
+                channel.eventLoop.makeCompletedFuture {
+                    try channel.pipeline.syncOperations.addHandlers(
+                        AgentSilenceHandler.handlers(path: path, limit: longestSilence, notify: Terminal.printError)
+                    )
+                    return try NIOAsyncChannel(wrappingChannelSynchronously: channel)
+                }
             }
     } catch {
         try AgentHasStopped.check(error, at: path)
@@ -39,16 +53,7 @@ package func callEngine(at path: String, owner: UInt32? = nil, _ method: String,
             "cannot connect to \(path) (\((error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)")): start the agent, or get access to the file"
         )
     }
-    let isTooSlow = Locked(false)
-    // Closing the connection ends the loop below.
-    func beginTimeLimit() -> Scheduled<Void> {
-        channel.channel.eventLoop.scheduleTask(in: .seconds(10)) {
-            isTooSlow.withLock { $0 = true }
-            channel.channel.close(promise: nil)
-        }
-    }
-    var (received, message, limit) = (ByteBuffer(), JSONValue.null, beginTimeLimit())
-    defer { limit.cancel() }
+    var (received, message) = (ByteBuffer(), JSONValue.null)
     do {
         try await channel.executeThenClose { inbound, outbound in
             if let owner, let socket = channel.channel as? any SocketOptionProvider {
@@ -69,7 +74,6 @@ package func callEngine(at path: String, owner: UInt32? = nil, _ method: String,
             request.writeInteger(UInt8(ascii: "\n"))
             try await outbound.write(request)
             for try await bytes in inbound {
-                exchange(&limit, with: beginTimeLimit()).cancel()
                 reachedSockets.withLock { _ = $0.insert(path) }
                 received.writeImmutableBuffer(bytes)
                 if bytes.readableBytesView.last == UInt8(ascii: "\n") {
@@ -91,7 +95,7 @@ package func callEngine(at path: String, owner: UInt32? = nil, _ method: String,
             throw ChannelError.eof
         }
     } catch let error where !(error is CommandError || error is CancellationError) {
-        if !isTooSlow.withLock({ $0 }) { try AgentHasStopped.check(error, at: path) }
+        try AgentHasStopped.check(error, at: path)
         throw CommandError("\(path) sent no complete response: try again, and see the agent's log")
     }
     if message["error-code"] == "not implemented" {

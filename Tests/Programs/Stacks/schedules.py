@@ -43,7 +43,7 @@ class Host:
 
     def log(self): return (self.folder / "log").read_text()
 
-    def run(self, command): return subprocess.run(["holdfast-agent", *command.split()], cwd=self.folder, capture_output=True, text=True, timeout=60)
+    def run(self, command): return subprocess.run(["holdfast-agent", *command.split()], cwd=self.folder, capture_output=True, text=True, timeout=90)
 
     def expect(self, command, status, text=""):
         result = self.run(command)
