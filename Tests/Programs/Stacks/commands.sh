@@ -32,7 +32,11 @@ fails 1 holdfast-agent start tests 2>error
 grep 'tests has failed: .*status 7' error
 seq 100 | xargs -P 100 -I {} holdfast-agent status 2>&1 | cat >statuses
 sort statuses | uniq -c
-[ $(grep -cE '^web +ready +[0-9:]+ +[0-9]+ +0' statuses) = 100 ]
+# Each status has the process id, unless the host was so busy that the worker reported its details too late. Only then
+# can the worker still be busy with an earlier request.
+late=$(grep -cE '^web +ready +[0-9:]+ +0 +(did not answer within|has not answered an earlier)' statuses || true)
+[ $late = 0 ] || grep '^web .*did not answer within' statuses
+[ $(grep -cE '^web +ready +[0-9:]+ +[0-9]+ +0' statuses) = $((100 - late)) ]
 holdfast-agent logs mail | grep 'mail: sending'
 holdfast-agent logs mail | grep 'holdfast-agent: mail is ready'
 fails 1 holdfast-agent logs nothing

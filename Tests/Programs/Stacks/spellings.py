@@ -107,7 +107,9 @@ def in_stack(cleanup, base, rows, stop, place):
     servers = [wait_for_server(folder) for folder, _ in rows]
     (base / "go").touch()
     def command(*arguments): return subprocess.run(["holdfast-agent", *arguments, "--format", "json"], cwd=base, capture_output=True, text=True).stdout
-    shown = {program["name"]: program["details"]["pid"] for program in json.loads(wait_for("status", lambda: command("status")))["programs"]}
+    def process_ids(): return {program["name"]: program["details"]["pid"] for program in json.loads(command("status"))["programs"]}
+    # On a busy host, a program's details can be late, and are then missing.
+    shown = wait_for("status shows the process ids", process_ids, ignoring=(KeyError, json.JSONDecodeError))
     failed = {line.split()[0]: line for line in json.loads(command("stop"))["text"].splitlines()}
     agent.wait()
     for (folder, row), server in zip(rows, servers):
