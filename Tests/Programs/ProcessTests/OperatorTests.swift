@@ -40,8 +40,8 @@ import Testing
             try await shell.expect(
                 """
                 \(self.functions(shell))
-                holdfast cluster transfer 1
-                holdfast cluster can-stop 2
+                # Controller 1 had no quorum during the restarts, so it may step down just after the first transfer.
+                await 'holdfast cluster transfer 1 && holdfast cluster can-stop 2 --timeout 5s'
                 exits 3 holdfast cluster can-stop 1 --timeout 1s
                 for command in 'holdfast status' 'get 3 /ready'; do await "$command | grep 'no link to controller 2 at 127.0.0.1:1'"; done
                 await get 3 /health -f
